@@ -20,6 +20,7 @@ use tokio::time::timeout;
 use crate::scope::Scope;
 use crate::site::trust::{VerifiedSite, VerifyError};
 use crate::site::views::StoredViews;
+use crate::store::{NewSite, Store};
 use crate::{Config, Relay, Timing, serve};
 
 const NOW: Millis = Millis(1_750_000_000_000);
@@ -45,6 +46,14 @@ fn charter(name: &str, relay: PublicKey) -> Vec<u8> {
 
 /// An entry that goes on from there: one more relay.
 fn next(trust: &TrustState, number: u8) -> TrustEntry {
+    entry(
+        trust,
+        Action::RelayAdd { url: format!("https://relay-{number}.example"), key: key(number).public_key() },
+    )
+}
+
+/// The owner's order as the next entry.
+fn entry(trust: &TrustState, action: Action) -> TrustEntry {
     let intent = Intent {
         v: 1,
         site: trust.site(),
@@ -55,10 +64,7 @@ fn next(trust: &TrustState, number: u8) -> TrustEntry {
         anchor: Anchor { index: 1, hash: Digest([1; 32]) },
         after: None,
         expect: vec![Expect::Trust { hash: trust.head() }],
-        action: Action::RelayAdd {
-            url: format!("https://relay-{number}.example"),
-            key: key(number).public_key(),
-        },
+        action,
         note: None,
     };
     let envelope = intent.sign(&[&key(1)]).expect("an intent");
@@ -92,6 +98,67 @@ fn what_was_verified_is_not_verified_again() {
     let forged = TrustEntry { digest: Digest([0; 32]), ..next(&verified.trust, 6) };
     assert!(matches!(verified.extend_trust(&[forged]), Err(VerifyError::Trust(_))));
     assert_eq!(verified.trust.head(), head);
+}
+
+/// A site's trust after each of this many rotations of the provider's keys. Each log has dropped all but the last one.
+fn rotations(charter: &[u8], count: u8) -> Vec<TrustState> {
+    let order = qb_model::action::descriptions().into_iter().find(|order| order.class.name == "sso.set");
+    let set = serde_json::from_value(order.expect("the order").example).expect("its example");
+    let verified = |log: &[TrustEntry]| VerifiedSite::verify(charter, log).expect("a valid log").trust;
+    let first = verified(&[entry(&verified(&[]), set)]);
+    let (mut all, mut trust) = (Vec::new(), first.clone());
+    for earlier in 0..count {
+        let keys = vec![qb_model::sso::example::key(10 + earlier)];
+        let rotation = entry(&trust, Action::SsoRotate { issuer: "https://login.example".into(), keys });
+        let envelope = format!("dropped rotations {earlier}").into_bytes();
+        let dropped =
+            TrustEntry { parent: first.head(), digest: Digest([0; 32]), index: 3, log_time: NOW, envelope };
+        let log = first.log().iter().cloned().chain((earlier > 0).then_some(dropped)).chain([rotation]);
+        trust = verified(&Vec::from_iter(log));
+        all.push(trust.clone());
+    }
+    all
+}
+
+#[tokio::test]
+async fn instances_follow_a_log_that_drops_rotations_in_any_order() {
+    let (dir, charter) = (tempfile::tempdir().expect("a directory"), charter("plant", key(2).public_key()));
+    let (store, history) = (Store::open(dir.path()).expect("a database"), rotations(&charter, 9));
+    let (id, org) = (history[0].site(), "acme".parse().expect("a name"));
+    let (trust, signers) = (history[0].log().to_vec(), vec![key(1).public_key()]);
+    let site =
+        NewSite { id, org, charter: charter.clone(), registration: Vec::new(), trust, signers, now: 1 };
+    assert!(store.register(site).await.expect("a registration"));
+    let mut linked = VerifiedSite::verify(&charter, history[0].log()).expect("a valid log");
+    let mut other = linked.clone();
+    // The relay misses some rotations, and the standby brings old ones late.
+    for (sent, newest) in [(1, 1), (4, 4), (2, 4), (4, 4), (8, 8), (0, 8)] {
+        let from = linked.trust_length();
+        linked.extend_trust(history[sent].log()).expect("no fork");
+        store.add_trust(id, from, history[sent].log().to_vec()).await.expect("no other log");
+        let row = store.site(id, (other.trust_length(), 0)).await.expect("a read").expect("the site");
+        if !row.trust.is_empty() {
+            other.extend_trust(&row.trust).expect("what the first instance has stored");
+        }
+        let stored = store.site(id, (0, 0)).await.expect("a read").expect("the site").trust;
+        assert!(
+            [linked.trust.log(), other.trust.log(), &stored].iter().all(|log| *log == history[newest].log())
+        );
+    }
+}
+
+#[test]
+fn a_roster_entry_may_be_newer_than_the_placeholder_that_a_restore_put_behind_it() {
+    let charter = charter("plant", key(2).public_key());
+    let mut log = rotations(&charter, 3)[2].log().to_vec();
+    (log[1].index, log[2].index, log[2].log_time) = (10, 20, NOW.plus(2_000));
+    let mut verified = VerifiedSite::verify(&charter, &log).expect("a valid log");
+    let node = qb_model::NodeId(key(5).public_key().0);
+    let revocation = Action::NodeRevoke { node, then: qb_model::action::RevokeMode::Wipe };
+    let envelope = entry(&verified.trust, revocation).envelope;
+    let roster = vec![qb_link::RosterEntry { index: 9, log_time: NOW.plus(1_000), envelope }];
+    verified.extend_roster(roster).expect("a valid entry");
+    assert!(verified.roster.is_revoked(&node));
 }
 
 async fn hear(stream: &mut Stream) -> RelayMessage {

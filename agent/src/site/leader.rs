@@ -125,7 +125,7 @@ async fn plan_round(leader: &Arc<Leader>, running: &Running, jobs: &mut JoinSet<
         && leader.proposer.propose(Command::Level(WINDOW_LEVEL)).await
     {
         tracing::info!(
-            "the site has risen to feature level {WINDOW_LEVEL}, so that its state drops archived audit records"
+            "the site has risen to feature level {WINDOW_LEVEL}, so that its state drops old history"
         );
         return true;
     }

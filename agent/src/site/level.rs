@@ -142,7 +142,7 @@ pub(crate) fn undecided(node: &Node, level: u32) -> Option<String> {
 }
 
 /// Refuses a proposal, or any intent of a viewer, for which the site must not rise to a higher feature level. That cannot be
-/// undone, so it is not a viewer's decision. The machines that rotate a provider's keys may raise it, or logins would end.
+/// undone, so it is not a viewer's decision.
 pub(crate) fn check_level_may_rise(state: &SiteState, board: &Board, intent: &Intent) -> Result<(), Reason> {
     let Some(needs) = Rise::of(&intent.action, state.feature_level()).map(Rise::level) else { return Ok(()) };
     let (_, what) = qb_model::action::level(&intent.action);
@@ -150,9 +150,7 @@ pub(crate) fn check_level_may_rise(state: &SiteState, board: &Board, intent: &In
     let is_mixed = is_upgrading || !state.below_level(board, needs).is_empty();
     let (why, remedy) = if is_mixed && intent.action.is_about_proposal() {
         ("some agents are too old, unreachable or being upgraded", "qb agent list")
-    } else if state.trust().admins().get(&intent.by).is_none_or(|admin| admin.role == Role::Viewer)
-        && !state.trust().is_sso_machines(&intent.by)
-    {
+    } else if state.trust().admins().get(&intent.by).is_none_or(|admin| admin.role == Role::Viewer) {
         ("a viewer cannot raise it", "ask an operator or an owner to sign or propose this")
     } else {
         return Ok(());

@@ -206,8 +206,15 @@ pub(super) async fn attestation(site: &LiveSite) -> Answer<Attestation> {
         checkpoint: None,
         why: None,
     });
+    // The relay's log may have dropped rotations since. After a compaction it would not fit the stored checkpoint.
+    let is_continued = |stored: &Attestation| {
+        let head =
+            stored.decode().ok().and_then(|proof| proof.trust.last().map(qb_model::trust::TrustEntry::head));
+        let fits = |head| verified.trust.contains(&head) && !verified.trust.is_compacted_after(&head);
+        own.trust.starts_with(&stored.trust) || head.is_some_and(fits)
+    };
     let value = match stored {
-        Some(stored) if own.trust.starts_with(&stored.trust) => Attestation { trust: own.trust, ..stored },
+        Some(stored) if is_continued(&stored) => Attestation { trust: own.trust, ..stored },
         Some(stored) => stored,
         None => own,
     };

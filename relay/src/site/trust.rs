@@ -285,8 +285,9 @@ impl<'a> TrustHistory<'a> {
         let (index, at) = (entry.index, entry.log_time);
         let split = log.partition_point(|e| e.index < index);
         let early = split > 0 && log[split - 1].log_time > at;
-        if early || log.get(split).is_some_and(|later| later.log_time < at && !may_turn_time(&later.envelope))
-        {
+        // A placeholder that a restore has made has the time of the entry before it.
+        let later = log.get(split).filter(|later| !later.is_placeholder());
+        if early || later.is_some_and(|later| later.log_time < at && !may_turn_time(&later.envelope)) {
             return Err(VerifyError::Entry {
                 index,
                 why: "its time is inconsistent with its position in the audit chain",

@@ -194,20 +194,19 @@ fn an_upgrade_shortens_the_full_chain_of_the_previous_release() -> Result<()> {
 }
 
 #[test]
-fn a_long_chain_raises_the_feature_level_and_gets_short_on_every_machine() -> Result<()> {
+fn a_long_chain_waits_for_the_feature_level_and_then_gets_short_on_every_machine() -> Result<()> {
     Shop::test(2, 4, &Binaries::find()?, |shop| {
         shell(&shop.site, "qb node authorize node-1 -y; qb node authorize --waiting -y")?;
         let (proof, voters) = shop.proved("node-1", "")?;
         let keys = voters.iter().map(|name| shop.key(name)).collect::<Result<Vec<_>>>()?;
         let of_length = |links| vec![Vec::from_iter(&keys); links];
 
-        // Programs of 0.3 verify only a chain with every link.
-        shop.rewrite_history(&proof, &of_length(100))?;
-        shop.site.start()?;
-        ensure!(shop.proved("node-1", "")?.0.voters.len() == 100 && !shop.has_risen());
-
+        // Programs of 0.3 verify only a chain with every link, and agents that have just started may yet return to 0.3.
         shop.rewrite_history(&proof, &of_length(450))?;
         shop.site.start()?;
+        ensure!(shop.proved("node-1", "")?.0.voters.len() == 450 && !shop.has_risen());
+
+        shop.qb("node-1", &["heal", "etcd", "on", "-y"])?.ended(0)?;
         for door in ["node-1", "node-2", "node-3", "node-4"] {
             eventually(GROWN, &format!("{door} has a short chain"), || {
                 let links = shop.proved(door, "")?.0.voters.len();
@@ -215,7 +214,6 @@ fn a_long_chain_raises_the_feature_level_and_gets_short_on_every_machine() -> Re
                 Ok(())
             })?;
         }
-        ensure!(shop.has_risen());
         shop.can_be_backed_up()
     })
 }

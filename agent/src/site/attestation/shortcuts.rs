@@ -49,12 +49,11 @@ pub(super) fn is_due(attestor: &Attestor, reached: &VerifiedChain) -> bool {
         || (links >= VOTER_LINKS && !has_old_agent())
 }
 
-/// Raises the feature level of a site whose chain gets long, if all its agents support that.
+/// Raises the feature level of a site whose chain gets long, once it may rise without an order.
 pub(super) async fn raise_level(attestor: &Attestor, proposer: &Proposer) {
-    let state = attestor.node.site();
-    let is_due = state.feature_level() < SHORTCUT_LEVEL
-        && attestor.store.length().is_some_and(|(links, _)| links >= RAISE_AT)
-        && state.below_level(&attestor.node.board(), SHORTCUT_LEVEL).is_empty();
+    let node = &attestor.node;
+    let is_due = attestor.store.length().is_some_and(|(links, _)| links >= RAISE_AT)
+        && node.site().may_rise_by_itself(&node.board(), node.uptime(), node.site_now());
     if is_due && proposer.raise_level(SHORTCUT_LEVEL, RAISE_DEADLINE).await.is_ok() {
         tracing::info!(
             "the site has risen to feature level {SHORTCUT_LEVEL}, to shorten its history of voters"

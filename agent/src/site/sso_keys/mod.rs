@@ -3,7 +3,7 @@
 //! Each machine that `sso.set` names fetches the keys itself. One that finds other keys than the log has writes an
 //! `sso.rotate`, and asks the others to sign it. They fetch the keys again, and sign only the same. With a majority it is
 //! an intent like any other. A failure changes nothing: the log keeps its keys. Below feature level 4 they sign `sso.keys`,
-//! which stays in the log, until the log is long enough to be worth raising the level.
+//! which stays in the log.
 //!
 //! | file | content |
 //! |---|---|
@@ -54,8 +54,6 @@ const SIGN_DEADLINE: Duration = fetch::DEADLINE.saturating_add(Duration::from_se
 const SUBMIT_DEADLINE: Duration = Duration::from_secs(20);
 /// Shortest time between two reports of an unknown key.
 const REPORT_PAUSE: Duration = Duration::from_secs(1);
-/// Entries of the trust log from which machines raise the feature level, which older releases of `qb` and the relay cannot follow.
-const RISE_ENTRIES: usize = 64;
 /// Requests that may wait for a new key at a time. Anybody can send such a login, and a door has 512 connections.
 const WAITING: usize = 16;
 
@@ -153,34 +151,16 @@ impl SsoKeys {
         }
         let before = provider.machines.iter().take_while(|machine| **machine != self.node.id()).count();
         tokio::time::sleep(TURN * before as u32).await;
-        let state = self.node.site();
-        if state.feature_level() >= COMPACT_LEVEL {
-            return self.update(sso, keys, true).await;
-        }
-        if state.trust().log().len() >= RISE_ENTRIES {
-            // It fails while an agent is too old for that level.
-            match self.update(sso, keys.clone(), true).await {
-                Ok(()) => return Ok(()),
-                Err((_, why)) => tracing::info!(
-                    "cannot rotate the provider's keys at feature level {COMPACT_LEVEL}: {why}"
-                ),
-            }
-        }
-        self.update(sso, keys, false).await
-    }
-
-    /// Has a majority sign these keys, and the site store them.
-    async fn update(&self, sso: &Sso, keys: Vec<SsoKey>, is_rotation: bool) -> Result<(), (Fault, String)> {
-        let envelope = self.collect(sso, keys, is_rotation).await.map_err(|why| (Fault::Stale, why))?;
+        let envelope = self.collect(sso, keys).await.map_err(|why| (Fault::Stale, why))?;
         stored(self.proposer.submit(&Propose::Intent(envelope.to_bytes()), SUBMIT_DEADLINE).await)
     }
 
     /// An update to these keys with the signatures of a majority.
-    async fn collect(&self, sso: &Sso, keys: Vec<SsoKey>, is_rotation: bool) -> Result<Envelope, String> {
+    async fn collect(&self, sso: &Sso, keys: Vec<SsoKey>) -> Result<Envelope, String> {
         let (node, state) = (&*self.node, self.node.site());
         let mut random = [0; 10];
         getrandom::fill(&mut random).map_err(|e| format!("cannot read random bytes from the system: {e}"))?;
-        let (known, (index, hash)) = (Known { is_rotation, ..known(node, &state, sso) }, state.chain_head());
+        let (known, (index, hash)) = (known(node, &state, sso), state.chain_head());
         let intent = known.update(decision::intent_id(known.now, random)?, Anchor { index, hash }, keys)?;
         let mut envelope = intent.sign(&[&node.identity.key]).map_err(|e| e.to_string())?;
         let payload = &intent.to_payload();
@@ -286,7 +266,7 @@ fn known<'a>(node: &Node, state: &SiteState, sso: &'a Sso) -> Known<'a> {
         issuer: &sso.provider.issuer,
         machines: &sso.provider.machines,
         now: node.site_now(),
-        is_rotation: true,
+        is_rotation: state.feature_level() >= COMPACT_LEVEL,
     }
 }
 

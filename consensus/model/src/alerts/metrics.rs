@@ -256,9 +256,9 @@ table! {
         "has a certificate for browsers that DETAIL",
         "Once it has expired, browsers refuse the portal under the name `api_name`. `qb` and the site keep working. Replace the files `api_certificate` and `api_key`: the agent uses the new ones at once.",
         "on NAME: grep api_ /etc/qb/agent.toml";
-    LevelRises "feature-level-rises", Qb, Site, from 50, critical None, hold 0, "percent of the old audit records at which the site rises to feature level 4",
-        "has VALUE % of the old audit records at which it rises to feature level 4 by itself",
-        "The site then drops archived audit records from its state. Afterwards no node can return to 0.3, and `qb` 0.3 signs nothing for the site. Upgrade the relay and every `qb`, also in pipelines.",
+    LevelRises "feature-level-rises", Qb, Site, from 50, critical None, hold 0, "percent of the history at which the site rises to feature level 4",
+        "has VALUE % of the history at which it rises to feature level 4 by itself",
+        "The site then drops archived audit records and old keys of its identity provider from its state. Afterwards no node can return to 0.3, and `qb` 0.3 signs nothing for the site. Upgrade the relay and every `qb`, also in pipelines.",
         "qb --version";
 }
 

@@ -2,7 +2,7 @@
 
 use crate::Millis;
 use crate::basics::ids::HostName;
-use crate::basics::limits::{AUDIT_BYTES, DAY_MS, HOUR_MS};
+use crate::basics::limits::{AUDIT_BYTES, DAY_MS, HOUR_MS, TRUST_BYTES, TRUST_ENTRIES};
 use crate::orders::action::{self, Action};
 use crate::reports::board::Board;
 use crate::site::state::{MAX_AUDIT, NodeRecord, SiteState, WINDOW_LEVEL};
@@ -13,23 +13,30 @@ pub const FIRST_REPORT_MS: u64 = 15_000;
 /// Outdated audit records, and bytes of them, from which a site rises to [`WINDOW_LEVEL`] by itself: half of what a state
 /// can hold. The rise locks out `qb` 0.3, so the alert needs weeks to be seen first.
 const BURDEN: (usize, usize) = (MAX_AUDIT / 2, AUDIT_BYTES / 2);
+/// The same for a trust log to which machines add the keys of an identity provider: half of what they may fill.
+const TRUST_BURDEN: (usize, usize) = (TRUST_ENTRIES / 4, TRUST_BYTES / 4);
 /// For how many milliseconds after an upgrade of the agents it does not, so that they can still return.
 const AFTER_UPGRADE_MS: u64 = 7 * DAY_MS;
 /// The same after the start of the leader's agent, which a package manager may have upgraded.
 const AFTER_START_MS: u64 = 6 * HOUR_MS;
 
 impl SiteState {
-    /// Whether the leader should raise the site to [`WINDOW_LEVEL`], because its state carries much history that it could
-    /// drop there. `uptime` is that of the leader's agent.
-    pub fn should_drop_history(&self, board: &Board, uptime: Millis, now: Millis) -> bool {
+    /// Whether the leader may raise the site to [`WINDOW_LEVEL`] without an order: all agents support it, and they have had
+    /// time to return to an earlier release. `uptime` is that of the leader's agent.
+    pub fn may_rise_by_itself(&self, board: &Board, uptime: Millis, now: Millis) -> bool {
         let upgrade = self.agent_upgrade().and_then(|upgrade| self.intents().get(&upgrade.cites.digest));
         let is_settled = upgrade
             .is_none_or(|live| now.since(live.finished.unwrap_or(live.at)) >= AFTER_UPGRADE_MS)
             && !self.agent_upgrade().is_some_and(crate::site::state::AgentUpgrade::rolling);
-        if self.feature_level() >= WINDOW_LEVEL || uptime.0 < AFTER_START_MS || !is_settled {
-            return false;
-        }
-        self.history_burden(board) >= 100
+        self.feature_level() < WINDOW_LEVEL
+            && uptime.0 >= AFTER_START_MS
+            && is_settled
+            && self.below_level(board, WINDOW_LEVEL).is_empty()
+    }
+
+    /// Whether the leader should raise it, because the state carries much history that it could drop at that level.
+    pub fn should_drop_history(&self, board: &Board, uptime: Millis, now: Millis) -> bool {
+        self.may_rise_by_itself(board, uptime, now) && self.history_burden(board) >= 100
     }
 
     /// The outdated history in the state, in percent of that at which the site rises to [`WINDOW_LEVEL`]. It is 0 if the
@@ -38,9 +45,14 @@ impl SiteState {
         if self.feature_level() >= WINDOW_LEVEL || !self.below_level(board, WINDOW_LEVEL).is_empty() {
             return 0;
         }
+        let percent = |(count, bytes): (usize, usize), most: (usize, usize)| {
+            (count as u64 * 100 / most.0 as u64).max(bytes as u64 * 100 / most.1 as u64)
+        };
         let count = self.outdated_records();
         let bytes: usize = self.audit().iter().take(count).map(|record| record.body.len()).sum();
-        (count as u64 * 100 / BURDEN.0 as u64).max(bytes as u64 * 100 / BURDEN.1 as u64)
+        let fetches_keys = self.trust().sso().is_some_and(|sso| !sso.provider.machines.is_empty());
+        let of_trust = if fetches_keys { percent(self.trust().usage(), TRUST_BURDEN) } else { 0 };
+        percent((count, bytes), BURDEN).max(of_trust)
     }
 
     /// The members whose agents have not reported that they support a feature level. It can be raised when there are

@@ -1,6 +1,7 @@
 //! Views that voters sign: chains of voters, attested heads, what a reader remembers.
 
 mod chains;
+mod compaction;
 mod golden;
 mod heads;
 mod memory;

@@ -196,7 +196,9 @@ impl Source<'_> {
             let is_shorter =
                 |door: &Attestation| door.trust.iter().map(|line| line.envelope.len()).sum::<usize>() < bytes;
             let shorter = document.as_ref().is_ok_and(is_shorter).then(door_trust).flatten();
-            if let Some(shorter) = shorter.filter(|door| door.head() == own.head() && door.extends(own)) {
+            // A head does not fix the provider's keys.
+            let is_same = |door: &TrustState| door.head() == own.head() && door.sso() == own.sso();
+            if let Some(shorter) = shorter.filter(|door| is_same(door) && door.extends(own)) {
                 confirmed.site.trust = shorter;
             }
             if is_new_epoch {

@@ -48,6 +48,11 @@ pub enum FloorError {
         "the compacted trust log lacks a change of the owners that this node has seen: see `qb site verify` and `qb admin list`"
     )]
     OtherOwners,
+    /// A trust log moves a rotation of the identity provider's keys to a later record.
+    #[error(
+        "the trust log has new keys of the identity provider later than this node has seen them: see `qb site verify`"
+    )]
+    DelayedRotation,
 }
 
 /// The contents of the file.

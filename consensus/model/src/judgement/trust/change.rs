@@ -90,6 +90,13 @@ impl TrustState {
         {
             next.forget_sso_keys();
         }
+        // A head does not fix the keys of a rotation, so machines that are replaced could sign others in its place.
+        if let Action::SsoSet { provider, .. } = action
+            && self.sso().is_some_and(|old| old.provider.machines != provider.machines)
+            && self.changes().count() < self.log.len()
+        {
+            next.forget_sso_keys();
+        }
         let fleet = self.fleet_after(action, index, &mut next)?;
         // Setting the clock must not make new recovery keys valid early.
         next.settle_recovery(action.sets_time().map_or(log_time, |seen| seen.min(log_time)));

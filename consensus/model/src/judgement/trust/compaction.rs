@@ -3,6 +3,8 @@
 //! A placeholder keeps its change's digest, so all heads and the guards against replay stay. Every change of an owner stays
 //! whole, and so does every change that is not about people or the provider's keys. These lead from the charter to the owners
 //! who signed `trust.compact`, and the summary then restores what the dropped changes left behind, such as revoked keys.
+//!
+//! A door can show any change as a placeholder. So each names its subject, whose rights end there, and the summary fixes the names.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,6 +41,8 @@ pub(crate) struct InUse {
 struct Summary {
     /// [`TrustState::permanent_changes`].
     permanent: Digest,
+    /// [`TrustState::droppable_changes`].
+    droppable: Digest,
     admins: BTreeMap<Name, Admin>,
     gone: BTreeMap<Name, Generation>,
     own_keys: BTreeMap<Name, u16>,
@@ -71,11 +75,6 @@ fn subject(action: &Action) -> Option<(&Name, Vec<PublicKey>)> {
     }
 }
 
-fn is_droppable(action: &Action) -> bool {
-    subject(action).is_some()
-        || matches!(action, Action::SsoKeys { .. } | Action::SsoRevoke { .. } | Action::TrustCompact { .. })
-}
-
 /// Replaces the entries at these positions by placeholders, which share the summary among them.
 fn drop_changes(log: &mut [TrustEntry], dropped: &BTreeSet<usize>, summary: &[u8]) {
     let mut pieces = summary.chunks(summary.len().div_ceil(dropped.len().max(1)).max(1));
@@ -99,6 +98,7 @@ impl TrustState {
         let sso = own.sso.as_deref();
         let summary = Summary {
             permanent: self.permanent_changes(),
+            droppable: self.droppable_changes(),
             admins: own.admins.clone(),
             gone: own.gone.clone(),
             own_keys: own.own_keys.clone(),
@@ -119,9 +119,21 @@ impl TrustState {
     /// A hash of the changes of those kinds that are never dropped.
     pub(super) fn permanent_changes(&self) -> Digest {
         let mut hash = Sha256::new();
-        for (_, entry) in self.changes().filter(|(_, entry)| !entry.is_dropped_change()) {
-            if !entry.action().is_some_and(|action| is_droppable(&action)) {
+        for (_, entry) in self.changes() {
+            if entry.subject().is_none() {
                 hash.update(entry.digest.0);
+            }
+        }
+        Digest(hash.finalize().into())
+    }
+
+    /// A hash of the other changes and their subjects. It is the same whether they were dropped or not.
+    fn droppable_changes(&self) -> Digest {
+        let mut hash = Sha256::new();
+        for (_, entry) in self.changes() {
+            if let Some(subject) = entry.subject() {
+                hash.update(entry.digest.0);
+                hash.update(Sha256::digest(subject));
             }
         }
         Digest(hash.finalize().into())
@@ -143,6 +155,7 @@ impl TrustState {
         };
         let fits = |summary: &Summary| {
             summary.permanent == self.permanent_changes()
+                && summary.droppable == self.droppable_changes()
                 && summary.admins.iter().all(is_derived)
                 && summary.sso_keys.is_some() == (own.sso.is_some() && rotations(&self.head) == 0)
         };

@@ -8,8 +8,9 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use crate::basics::ids::{Digest, Millis};
-use crate::orders::action::Action;
+use super::state::Members;
+use crate::basics::ids::{Digest, Millis, Name};
+use crate::orders::action::{Action, NewKey};
 use crate::orders::intent::Intent;
 use crate::signing::envelope::Envelope;
 
@@ -86,9 +87,55 @@ impl TrustEntry {
         self.envelope.starts_with(CHANGE.as_bytes())
     }
 
+    /// What a change is about, as its placeholder says it. None for the kinds that are never dropped. These words are stored.
+    pub(super) fn subject(&self) -> Option<String> {
+        if let Some(rest) = self.envelope.strip_prefix(CHANGE.as_bytes()) {
+            return Some(
+                std::str::from_utf8(rest)
+                    .unwrap_or_default()
+                    .split(' ')
+                    .nth(1)
+                    .unwrap_or_default()
+                    .to_owned(),
+            );
+        }
+        Some(match &self.action()? {
+            Action::AdminAdd { admin, .. }
+            | Action::AdminRemove { admin, .. }
+            | Action::AdminRole { admin, .. } => {
+                format!("admin:{admin}")
+            }
+            Action::KeyAdd { admin, key: NewKey { key, .. } } | Action::KeyRevoke { admin, key, .. } => {
+                format!("key:{admin}:{key}")
+            }
+            Action::SsoRevoke { person, .. } => format!("logins:{person}"),
+            Action::SsoKeys { .. } => "provider".to_owned(),
+            Action::TrustCompact { .. } => "compaction".to_owned(),
+            _ => return None,
+        })
+    }
+
+    /// Takes away every right that this dropped change can have ended, so that a placeholder prolongs none.
+    pub(super) fn end_rights(&self, members: &mut Members) {
+        let subject = self.subject().unwrap_or_default();
+        let mut words = subject.splitn(3, ':');
+        match (words.next(), words.next().and_then(|name| name.parse::<Name>().ok()), words.next()) {
+            (Some("admin"), Some(admin), _) => drop(members.admins.remove(&admin)),
+            (Some("key"), Some(admin), Some(key)) => {
+                if let Some(admin) = members.admins.get_mut(&admin) {
+                    admin.keys.retain(|held, _| held.to_string() != key);
+                }
+            }
+            (Some("logins"), Some(person), _) => members.sso_revoke(&person, &[], self.log_time),
+            (Some("provider"), ..) => members.forget_sso_keys(),
+            _ => {}
+        }
+    }
+
     /// The placeholder for this change. It carries a piece of the summary that `trust.compact` signs.
     pub(super) fn as_dropped(&self, piece: &[u8]) -> Self {
-        let envelope = format!("{CHANGE}{} {}", self.digest, STANDARD.encode(piece)).into_bytes();
+        let subject = self.subject().unwrap_or_default();
+        let envelope = format!("{CHANGE}{} {subject} {}", self.digest, STANDARD.encode(piece)).into_bytes();
         Self { envelope, ..*self }
     }
 

@@ -123,6 +123,12 @@ impl TrustState {
         self.before(next.index).is_ok_and(|then| then.owners_digest() == owners())
     }
 
+    /// Whether the last compaction came after this head. Only a later head proves that the log leads through true changes.
+    pub fn is_compacted_after(&self, head: &Digest) -> bool {
+        let earlier = compacted_at(&self.log).and_then(|last| self.log.get(..=last)).unwrap_or_default();
+        earlier.iter().any(|entry| reaches(&entry.parent, head))
+    }
+
     /// Whether this log is `known` or continues it.
     pub fn extends(&self, known: &Self) -> bool {
         self.contains(&known.head) && self.had_owners(&known.head, || known.owners_digest())

@@ -73,7 +73,7 @@ pub fn replay_log(charter: &Charter, entries: &[TrustEntry]) -> Result<TrustStat
 }
 
 /// Like [`step`], but it also takes placeholders. Use it only for a log that [`replay_log`] has accepted: until the
-/// compaction that follows them, the trust lacks what was dropped, such as the removal of an admin.
+/// compaction that follows them, nothing proves what they stand for, and the trust lacks the list of revoked keys.
 ///
 /// # Errors
 /// The entry does not follow. The trust is unchanged.
@@ -93,6 +93,7 @@ pub fn retrace(trust: &mut TrustState, entry: &TrustEntry) -> Result<(), TrustFa
     }
     if entry.is_dropped_change() {
         trust.members.settle_recovery(entry.log_time);
+        entry.end_rights(&mut trust.members);
     } else {
         trust.members.forget_sso_keys();
     }

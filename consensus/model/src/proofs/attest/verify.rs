@@ -168,6 +168,10 @@ pub fn verify_checkpoint(
         return Err(Unverified::Few(ballot));
     }
     let heads = heads_up_to(trust, &checkpoint.trust_head).ok_or(Unverified::TrustBehind)?;
+    // Otherwise a former owner could compact their removal away, and show that log with a true checkpoint.
+    if trust.is_compacted_after(&checkpoint.trust_head) {
+        return Err(Unverified::Trust("the voters have not confirmed its compaction yet".to_owned()));
+    }
     Ok(Attested {
         site,
         epoch: checkpoint.epoch,

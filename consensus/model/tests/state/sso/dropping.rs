@@ -223,6 +223,70 @@ fn a_door_can_hide_no_change_that_counts() {
 }
 
 #[test]
+fn a_placeholder_prolongs_no_right() {
+    let mut site = site();
+    let (laptop, phone) = (new_key(CAROL, KeyClass::Cli), new_key(MALLORY, KeyClass::Cli));
+    site.must("olga", add("carol", Role::Operator, vec![laptop]), &[OLGA]);
+    site.must("olga", Action::KeyAdd { admin: name("carol"), key: phone }, &[OLGA]);
+    site.must("olga", new_keys(vec![example::key(2)]), &[OLGA]);
+    site.must("carol", create("blue"), &[MALLORY]);
+    let ana = login(&site, 2);
+    assert_eq!(ana.order(&mut site, create("green")), "ok");
+    let revocation =
+        Action::KeyRevoke { admin: name("carol"), key: public(MALLORY), reason: RevokeReason::Retired };
+    let endings = [
+        (revocation, format!("key:carol:{}", public(MALLORY))),
+        (Action::AdminRole { admin: name("carol"), role: Role::Viewer }, "admin:carol".into()),
+        (new_keys(vec![example::key(3)]), "provider".into()),
+        (remove("carol"), "admin:carol".into()),
+    ];
+    let first = site.state.trust().log().len();
+    for (action, _) in &endings {
+        site.must("olga", action.clone(), &[OLGA]);
+    }
+    assert_eq!(login(&site, 3).order(&mut site, create("red")), "ok");
+    site.must("olga", new_keys(vec![example::key(4)]), &[OLGA]);
+    guests_come_and_go(&mut site, 5);
+    compact(&mut site);
+
+    let trust = site.state.trust();
+    let rights = |trust: &TrustState, index: u64| {
+        let then = trust.before(index + 1).unwrap();
+        let orders =
+            |seed| then.signatory(&public(seed), site.now).is_some_and(|who| who.role > Role::Viewer);
+        [orders(CAROL), orders(MALLORY), then.sso_person(&ana.credential, site.now).is_ok()]
+    };
+    for (at, (_, subject)) in (first..).zip(endings) {
+        let (mut log, index) = (trust.log().to_vec(), trust.log()[at].index);
+        assert!(!log[at].is_placeholder() && replay_log(&charter(), &hidden(&log, at)).is_err(), "{subject}");
+        log[at].envelope = format!("dropped change {} {subject} ", log[at].digest).into_bytes();
+        // Later changes about the same person may no longer follow, which is a refusal too.
+        let Ok(shown) = replay_log(&charter(), &log) else { continue };
+        assert!(
+            rights(&shown, index).iter().zip(rights(trust, index)).all(|(shown, had)| had || !shown),
+            "{subject}"
+        );
+    }
+}
+
+#[test]
+fn machines_that_were_replaced_leave_no_keys_behind() {
+    let mut site = site();
+    rotate(&mut site, 1);
+    let mut log = site.state.trust().log().to_vec();
+    let mut stolen = Intent::parse(Envelope::parse(&log.pop().unwrap().envelope).unwrap().payload()).unwrap();
+    stolen.action = rotation(66);
+    site.must("olga", set(|provider| provider.machines = sorted(&[103])), &[OLGA]);
+    let (mut shown, trust) = (site.state.trust().log().to_vec(), site.state.trust());
+    (shown[log.len()].digest, shown[log.len()].envelope) =
+        (stolen.digest(), sign(&stolen, &FETCHERS[..2]).to_bytes());
+    let shown = replay_log(&charter(), &shown).unwrap();
+    assert_eq!((shown.head(), shown.sso()), (trust.head(), trust.sso()));
+    assert_eq!(by_machines(&mut site, rotation(60), &[103]), "ok");
+    assert_eq!(login(&site, 60).order(&mut site, label()), "ok");
+}
+
+#[test]
 fn a_removed_owner_cannot_compact_their_removal_away() {
     let mut site = site();
     hire(&mut site, "mallory", Role::Owner, MALLORY);
@@ -260,6 +324,7 @@ fn a_backup_is_restored_over_a_site_that_has_dropped_its_signers() {
     rotate(&mut site, 30);
     compact(&mut site);
     assert_eq!(site.state.trust().dropped_changes(), 12);
+    hire(&mut site, "carol", Role::Viewer, NINA);
 
     let newest = site.state.clone();
     site.state = SiteState::over_backup(&backup, Some(&newest)).unwrap();
@@ -336,6 +401,12 @@ fn a_log_that_release_0_3_filled_takes_rotations_and_is_compacted() {
     site.propose(Command::Level(3));
     site.must("olga", Action::SsoSet { provider: provider(), keys: vec![example::key(SIGNING)] }, &[OLGA]);
     let sets = [2, 30].map(|first| new_keys((first..first + 24).map(example::key).collect()));
+    let report = |site: &mut Site, level| {
+        FETCHERS.iter().for_each(|seed| site.report(*seed, |report| report.level = level))
+    };
+    let rises = |site: &Site, uptime| site.state.should_drop_history(&site.board, Millis(uptime), site.now);
+    report(&mut site, 4);
+    assert!(!rises(&site, 24 * HOUR));
     let refusal = sets.iter().cycle().find_map(|keys| {
         site.wait(6 * HOUR);
         Some(by_machines(&mut site, keys.clone(), &FETCHERS)).filter(|outcome| outcome != "ok")
@@ -343,6 +414,12 @@ fn a_log_that_release_0_3_filled_takes_rotations_and_is_compacted() {
     assert_eq!(refusal.as_deref(), Some("cap"));
     assert_eq!(by_machines(&mut site, rotation(60), &FETCHERS), "refused feature_level");
     let dark = site.state.clone();
+    assert!(
+        rises(&site, 24 * HOUR) && !rises(&site, HOUR),
+        "it rises once its agents have had time to return"
+    );
+    report(&mut site, 3);
+    assert!(!rises(&site, 24 * HOUR));
 
     site.propose(Command::Level(4));
     assert_eq!(by_machines(&mut site, rotation(60), &FETCHERS), "ok");

@@ -181,5 +181,5 @@ export const DEFAULT_THRESHOLDS: Record<string, Thresholds & { unit: string }> =
   'audit-archive-fails': { warning: 1, critical: null, unit: "failures to write the audit archive" },
   'site-nearly-full': { warning: 80, critical: 95, unit: "percent of the site's room in use" },
   'door-certificate-expires': { warning: 90, critical: 98, unit: "percent of the lifetime of `api_certificate` elapsed" },
-  'feature-level-rises': { warning: 50, critical: null, unit: "percent of the old audit records at which the site rises to feature level 4" },
+  'feature-level-rises': { warning: 50, critical: null, unit: "percent of the history at which the site rises to feature level 4" },
 };
