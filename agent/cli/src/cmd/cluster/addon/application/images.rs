@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use qb_fetch::ImageName;
 use serde_json::Value;
 
+use super::mentions;
 use crate::error::CliError;
 use crate::text::clean;
 
@@ -50,7 +51,7 @@ fn names(image: &str) -> Option<(String, String)> {
 }
 
 /// Whether the value of a flag, variable or field called `label` is an image. Taints and addresses can look alike.
-fn is_image(label: &str, value: &str) -> bool {
+pub(super) fn is_image(label: &str, value: &str) -> bool {
     let (name, tag, digest) = split(value);
     let has_registry = name.split_once('/').is_some_and(|(host, _)| host.contains(['.', ':']));
     let is_version = |tag: &str| tag == "latest" || tag.contains(|c: char| c.is_ascii_digit());
@@ -122,31 +123,6 @@ fn visit(key: &str, value: &mut Value, found: Found<'_>) {
     }
 }
 
-/// Adds the words below a value that look like images, as in a list of versions or in a ConfigMap's file.
-fn find_mentions(key: &str, value: &Value, found: &mut BTreeSet<String>) {
-    match value {
-        Value::Array(all) => all.iter().for_each(|one| find_mentions(key, one, found)),
-        Value::Object(_) if ["annotations", "labels", "status"].contains(&key) => {}
-        Value::Object(fields) => {
-            let variable = fields.get("name").and_then(Value::as_str);
-            for (name, field) in fields {
-                find_mentions(variable.filter(|_| name == "value").unwrap_or(name), field, found);
-            }
-        }
-        Value::String(text) => {
-            let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !"./:@_-".contains(c));
-            let mut before = "";
-            for word in words.filter(|word| word.contains(char::is_alphanumeric)) {
-                if word.contains('/') && (is_image(key, word) || is_image(before, word)) {
-                    found.insert(word.to_owned());
-                }
-                before = word;
-            }
-        }
-        _ => {}
-    }
-}
-
 /// Whether a text matches a pattern in which `*` stands for anything.
 fn matches(pattern: &str, text: &str) -> bool {
     let Some((first, rest)) = pattern.split_once('*') else { return pattern == text };
@@ -175,7 +151,7 @@ pub(super) fn collect<'a>(
         let is_passive = PASSIVE.iter().any(|kind| object["kind"] == *kind);
         // A plan shows nothing of a Secret, and the examples in a CRD run nowhere.
         if !is_passive || object["kind"] == "ConfigMap" {
-            find_mentions("", object, &mut images.mentioned);
+            mentions::find("", object, &mut images.mentioned);
         }
         if is_passive {
             continue;

@@ -12,7 +12,7 @@
 //! | `render.rs`, `kinds.rs`, `live.rs` | rendering for what a cluster has |
 //! | `generated.rs` | passwords and certificates that a chart generates |
 //! | `markers.rs`, `recipe.rs` | the same for many sites, each of which makes its own |
-//! | `images.rs` | the images that objects name |
+//! | `images.rs`, `mentions.rs` | the images that objects name, and what only looks like one |
 //! | `capabilities.rs` | keeps a chart from seeing APIs that its cluster lacks |
 //! | `memory.rs` | the values that the portal's form starts with |
 //! | `difference.rs`, `plan.rs` | what changes |
@@ -32,6 +32,7 @@ mod live;
 pub(in crate::cmd) mod manifests;
 mod markers;
 mod memory;
+mod mentions;
 mod plan;
 mod prepared;
 mod programs;
