@@ -128,8 +128,15 @@ impl Tree {
 
     /// Adds a file of one line.
     fn generate(&mut self, path: &str, line: &str) -> Result<(), BuildError> {
+        self.add(path, format!("{line}\n").into_bytes())
+    }
+
+    /// Adds a file that does not lie in the folder.
+    ///
+    /// # Errors
+    /// The path is not allowed in a bundle.
+    pub fn add(&mut self, path: &str, content: Vec<u8>) -> Result<(), BuildError> {
         let path: RelPath = path.parse().map_err(BuildError::local)?;
-        let content = format!("{line}\n").into_bytes();
         self.files.insert(path.clone(), content.len() as u64);
         self.generated.insert(path, content);
         Ok(())

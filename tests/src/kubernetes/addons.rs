@@ -93,6 +93,11 @@ impl AddonMirror {
         image_root(prefix).is_some()
     }
 
+    /// The same as [`Self::has_program`], before a mirror is started.
+    pub fn provides(name: &str) -> bool {
+        program(std::env::var_os(FOLDER).map(PathBuf::from).as_deref(), name).is_some()
+    }
+
     /// Whether the image with this last part of its name runs the add-on's own program.
     pub fn has_program(&self, name: &str) -> bool {
         program(self.folder.as_deref(), name).is_some()

@@ -48,6 +48,7 @@ mod signed_options;
 mod slow;
 mod sso;
 mod static_pods;
+mod storage;
 mod story;
 mod template;
 mod unfit;

@@ -78,6 +78,8 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
     first.await_picture(&fresh, LATE)?;
     let said = qb(first, &up)?.ended(0)?;
     eprintln!("{}", said.stderr);
+    // The mirror has no add-ons.
+    ensure!(said.stderr.contains("its claims get no volumes"), "it does not say that storage is missing");
     let line = said.stdout.lines().find(|line| line.contains("qb-agent join")).context("no invitation")?;
     let invitation = line.split_whitespace().nth(1).context("it has no invitation")?;
     resolves(first, first)?;

@@ -13,6 +13,7 @@
 //! | `addresses.rs` | addresses that an add-on takes in the nodes' network |
 //! | `application/` | charts and manifests of users, which travel in such bundles, too |
 //! | `choice.rs` | [`Choice`]: what stands in an intent in place of a manifest |
+//! | `default_class.rs` | a default StorageClass that yields to another |
 //! | `flat.rs` | its lines without a YAML library, for the pages |
 //! | `hosts.rs` | what each add-on needs of a host and leaves there |
 //! | `render.rs` | the objects of a release with some values |
@@ -21,6 +22,7 @@
 pub mod addresses;
 pub mod application;
 mod choice;
+mod default_class;
 mod flat;
 pub mod hosts;
 mod render;

@@ -168,7 +168,11 @@ impl Exec {
             addon.note_held_up(&dir)?;
             return Err(StepError::waiting("its bundle is not on the control plane yet".to_owned()));
         };
-        let objects = addon.render(&dir, choice, &set)?;
+        let mut objects = addon.render(&dir, choice, &set)?;
+        if objects.has_yielding_class() {
+            let mut api = connect_own(&self.0, &addon.cluster).await?;
+            objects.yield_default(&api.list::<Value>(&Resource::StorageClasses.all()).await?);
+        }
         let [begun, done] = ["begun", "done"].map(|word| Some(format!("{word} {}", addon.intent)));
         let (reached, run) = (addon.read(&dir, APPLIED)?, async |item| {
             self.run_maintained(&addon.cluster, vec![item], stop).await

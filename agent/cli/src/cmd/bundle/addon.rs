@@ -231,6 +231,20 @@ impl Known {
         upload(fleet, &both).await
     }
 
+    /// Downloads a release as the flags of `qb bundle build` say, and writes its bundle.
+    pub(super) async fn build(
+        &self,
+        ctx: &Ctx,
+        (release, args): (&Release, &BuildArgs),
+        key: &Key,
+        to: &Path,
+    ) -> Result<Digest, CliError> {
+        let arch = release::architecture(args.arch.as_deref())?;
+        let cache = args.cache.clone().unwrap_or_else(|| cache(ctx));
+        let folder = self.lay_out(ctx, release, Some(arch), (&args.sources(), &cache)).await?;
+        self.write(ctx, (folder.path(), &release.version, arch), key, to)
+    }
+
     fn write(
         &self,
         ctx: &Ctx,
@@ -327,19 +341,11 @@ pub(super) async fn build_file(ctx: &Ctx, name: &Name, args: &BuildArgs) -> Resu
         return Err(CliError::usage(format!("The exact version of {name} is missing."))
             .remedy(format!("qb cluster addon catalogue {name}")));
     };
-    let (release, arch) = (known.release(version)?, release::architecture(args.arch.as_deref())?);
+    let release = known.release(version)?;
     let key = signing_key(ctx, args.publisher.as_ref())?;
-    let folder = known
-        .lay_out(
-            ctx,
-            release,
-            Some(arch),
-            (&args.sources(), &args.cache.clone().unwrap_or_else(|| cache(ctx))),
-        )
-        .await?;
     let to = ctx
         .file()
         .map_or_else(|| format!("{}-{version}.qbb", addon_sets::bundle_name(name)).into(), ToOwned::to_owned);
-    let digest = known.write(ctx, (folder.path(), version, arch), &key, &to)?;
+    let digest = known.build(ctx, (release, args), &key, &to).await?;
     report_written(ctx, &digest, &to, &format!("qb bundle push {}", to.display()))
 }

@@ -17,7 +17,7 @@ use crate::local::files;
 use crate::local::keyfile::Kind;
 use crate::text::now;
 
-use super::{MirrorArgs, download, on_site, release, report_written, tree};
+use super::{MirrorArgs, download, on_site, release, report_written, storage, tree};
 
 /// The oldest agent that can upgrade itself.
 const OLDEST_AGENT: &str = "0.1.0";
@@ -90,6 +90,9 @@ pub struct BuildArgs {
     /// Add a manifest that is applied to new clusters; can be repeated
     #[arg(long = "manifest", value_name = "FILE", requires = "version", conflicts_with = "files")]
     pub manifests: Vec<PathBuf>,
+    /// Include the add-on local-path, so that `qb up --bundle` gives its cluster storage without the internet
+    #[arg(long, requires = "version", conflicts_with_all = ["files", "addon", "on_site"])]
+    pub with_storage: bool,
     /// Have a node of the site download the release, if your own connection is slow; the site then has the bundle, and no
     /// file is written here
     #[arg(long, requires = "version", conflicts_with_all = ["files", "cache", "catalogue", "mirror", "mirrors", "roots", "images", "manifests"])]
@@ -134,6 +137,7 @@ impl BuildArgs {
             allow_untested: from.allow_untested,
             images: Vec::new(),
             manifests: Vec::new(),
+            with_storage: false,
             on_site: false,
             publisher: None,
             min_agent: None,
@@ -147,6 +151,10 @@ pub(super) async fn run(ctx: &Ctx, args: BuildArgs) -> Result<(), CliError> {
     }
     if capabilities(args.driver.as_str()).kubernetes {
         return build_kubernetes(ctx, args).await;
+    }
+    if args.with_storage {
+        let text = format!("--with-storage can be used with driver kubeadm, not with {}.", args.driver);
+        return Err(CliError::usage(text));
     }
     let exact = |version: ReleaseVersion| match version {
         ReleaseVersion::Exact(version) => Ok(version),
@@ -246,7 +254,11 @@ async fn build_kubernetes(ctx: &Ctx, args: BuildArgs) -> Result<(), CliError> {
         }
     };
     let to = ctx.file().map_or_else(|| format!("kubeadm-{version}.qbb").into(), ToOwned::to_owned);
-    let digest = tree::build(&folder, &version, key.secret()?, &to, args.allow_missing_images, &ctx.out)?;
+    let mut files = tree::scan(&folder, &version, args.allow_missing_images, &ctx.out)?;
+    if args.with_storage {
+        storage::add(ctx, &mut files, &args, &version, &key).await?;
+    }
+    let digest = tree::sign(&files, &version, key.secret()?, &to, &ctx.out)?;
     let file = to.display();
     let next = if ctx.config.site.is_empty() {
         format!("sudo qb up --bundle {file}")

@@ -20,6 +20,7 @@ pub mod release;
 mod same_files;
 mod sign;
 pub(super) mod signed;
+pub(in crate::cmd) mod storage;
 pub mod tree;
 pub mod trust;
 mod usage;

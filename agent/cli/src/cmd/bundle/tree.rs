@@ -28,18 +28,31 @@ pub(super) fn build(
     allow_missing_images: bool,
     out: &Out,
 ) -> Result<Digest, CliError> {
+    sign(&scan(folder, version, allow_missing_images, out)?, version, key, to, out)
+}
+
+/// Reads and checks the folder for [`build`].
+///
+/// # Errors
+/// As for [`build`].
+pub(super) fn scan(
+    folder: &Path,
+    version: &Version,
+    allow_missing_images: bool,
+    out: &Out,
+) -> Result<Tree, CliError> {
     let tree = Tree::scan(folder)?;
     if !tree.has_dns() {
         out.hint("The folder has no images/coredns-VERSION.tar: the cluster will have no DNS for Services.");
     }
     if allow_missing_images {
-        return sign(&tree.allow_missing_images(version)?, version, key, to, out);
+        return Ok(tree.allow_missing_images(version)?);
     }
     let required = super::kubeadm::required_images(folder, tree.arch(), version, out)?;
-    sign(&tree.check_images(version, &required)?, version, key, to, out)
+    Ok(tree.check_images(version, &required)?)
 }
 
-/// The same for a folder that was read.
+/// The same as [`build`] for a folder that was read.
 ///
 /// # Errors
 /// As for [`build`].

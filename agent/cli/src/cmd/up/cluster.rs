@@ -36,7 +36,7 @@ use crate::proof::audit;
 use crate::text::{clean, span};
 
 use super::steps::Source;
-use super::{UpArgs, again, machine};
+use super::{UpArgs, again, machine, storage};
 
 /// For how long nothing may advance, without `--wait`.
 const TIMEOUT: Duration = Duration::from_secs(900);
@@ -76,7 +76,7 @@ fn signer(path: &Path) -> Result<PublicKey, CliError> {
 }
 
 /// Makes the cluster on this machine, as far as that is left to do, and waits until its pods run. Returns the address
-/// of its API server.
+/// of its API server, and whether the add-on for volumes runs.
 ///
 /// # Errors
 /// The download, the site or Kubernetes fails, or the time to wait is over.
@@ -86,7 +86,7 @@ pub(super) async fn make(
     args: &UpArgs,
     source: &Source,
     node: &NodeView,
-) -> Result<String, CliError> {
+) -> Result<(String, bool), CliError> {
     let begun = Instant::now();
     let mut session = inner.session().await?;
     let known = session.api.clusters().await?.into_iter().find(|known| known.name == args.cluster);
@@ -106,6 +106,10 @@ pub(super) async fn make(
         }
     }
     super::consent_to_firewall(inner, args).await?;
+    let ordered = match storage::order(ctx, inner, args).await {
+        Err(error) if error.exit == Exit::Interrupted => return Err(error),
+        other => other,
+    };
     if node.cluster.is_none() {
         attach(inner, args, node).await?;
     }
@@ -120,7 +124,8 @@ pub(super) async fn make(
             cluster.name, cluster.version
         ),
     );
-    Ok(server(&clean(cluster.endpoint.as_deref().unwrap_or_default())))
+    let has_storage = storage::finish(ctx, inner, args, ordered).await?;
+    Ok((server(&clean(cluster.endpoint.as_deref().unwrap_or_default())), has_storage))
 }
 
 /// The site's bundle of the version; downloaded or taken from the file if the site has none.
@@ -252,7 +257,10 @@ async fn pods(
     let config = format!("--kubeconfig={}", file.0.display());
     // Its usual cache is in the user's home, where it would stay.
     let cache = format!("--cache-dir={}", session.ctx.paths.runtime().join("kubectl").display());
-    let args = [&config, &cache, "--request-timeout=10s", "get", "deployments,pods", "-A", "-o", "json"];
+    // The cluster runs without these.
+    let others = format!("--field-selector=metadata.namespace!={}", storage::NAMESPACE);
+    let args =
+        [&config, &cache, "--request-timeout=10s", "get", "deployments,pods", "-A", &others, "-o", "json"];
     let (mut status, mut deadline) =
         (StatusLine::new(&ctx.out), Deadline::new(ctx.globals.wait, TIMEOUT, begun));
     loop {

@@ -13,7 +13,7 @@ use crate::prompt::read_line;
 use crate::text::names;
 
 use super::local_files::{self, Deletion};
-use super::{again, for_site, machine, site};
+use super::{again, for_site, machine, site, storage};
 
 /// Runs `qb down`.
 ///
@@ -49,11 +49,13 @@ pub async fn down(ctx: &Ctx) -> Result<(), CliError> {
     }
     let clusters = session.api.clusters().await?;
     let named: Vec<&str> = clusters.iter().map(|cluster| cluster.name.as_str()).collect();
-    let what = if named.is_empty() {
-        String::new()
-    } else {
-        format!("cluster {} with all data, and ", names(&named))
-    };
+    let volumes = storage::kept_volumes(&clusters);
+    let data = if volumes.is_some() { "all its objects" } else { "all data" };
+    let what =
+        if named.is_empty() { String::new() } else { format!("cluster {} with {data}, and ", names(&named)) };
+    if let Some(volumes) = &volumes {
+        ctx.out.print_err(volumes);
+    }
     // If the agent cannot list its targets, there may be some.
     let keep_admin_key = !session.api.backup_targets().await.is_ok_and(|view| view.targets.is_empty());
     let keys = if keep_admin_key { "its publisher key" } else { "its keys" };

@@ -8,6 +8,7 @@
 //! | `again` | the command as it was typed, for remedies |
 //! | `site` | creates the site and lets this machine in |
 //! | `cluster` | bundle, cluster, and the wait until pods run |
+//! | `storage` | the add-on that gives claims their volumes |
 //! | `workloads` | whether the pods of a new cluster run |
 //! | `invitation` | the line that lets further machines in |
 //! | `down` | `qb down` |
@@ -22,6 +23,7 @@ mod local_files;
 mod machine;
 mod site;
 pub mod steps;
+mod storage;
 pub mod workloads;
 
 use std::path::PathBuf;
@@ -51,7 +53,7 @@ use steps::{Found, Source};
 
 This machine needs the packages qb-agent and qb. It is checked before anything is changed. If interrupted,
 run the same command again. At the end it prints the join command for further machines. The keys are
-stored without a passphrase, readable by root only. `sudo qb down` removes all of it.")]
+stored without a passphrase, readable by root only. `sudo qb down` removes all of it but the files of volumes.")]
 pub struct UpArgs {
     /// The cluster's name
     #[arg(default_value = "main")]
@@ -75,6 +77,9 @@ pub struct UpArgs {
     /// Let qb open firewalld and ufw for the cluster; sets its option open-firewall
     #[arg(long)]
     pub open_firewall: bool,
+    /// Leave out the add-on local-path, which gives a new cluster its default StorageClass
+    #[arg(long)]
+    pub no_storage: bool,
     /// Where to download from.
     #[command(flatten)]
     pub mirror: MirrorArgs,
@@ -98,6 +103,9 @@ pub async fn up(ctx: &Ctx, args: UpArgs) -> Result<(), CliError> {
     if let Some(last) = steps.last_mut().filter(|_| args.open_firewall) {
         last.push_str("; its nodes open firewalld and ufw for it");
     }
+    if let Some(last) = steps.last_mut().filter(|_| !args.no_storage && !found.cluster) {
+        last.push_str("; add-on local-path gives it volumes");
+    }
     check::run(ctx, &args, &found, &source).await?;
     if ctx.globals.plan.is_some() {
         let text = if steps.is_empty() { "Nothing is left to do.".to_owned() } else { steps.join("\n") };
@@ -114,13 +122,13 @@ pub async fn up(ctx: &Ctx, args: UpArgs) -> Result<(), CliError> {
     if !found.member {
         done(ctx, &format!("site {} runs on this machine, {}", own.name, node.name));
     }
-    let endpoint = cluster::make(ctx, &inner, &args, &source, &node).await?;
+    let (endpoint, has_storage) = cluster::make(ctx, &inner, &args, &source, &node).await?;
     let merged = cluster::merge_kubeconfig(&inner, &args.cluster).await;
     let invitation = invitation::line(&inner, &node).await?;
     if ctx.out.documents() {
         return ctx.out.document(&json!({
             "v": 1, "site": own.name, "node": node.name, "cluster": args.cluster, "endpoint": endpoint,
-            "invitation": invitation.as_str(),
+            "invitation": invitation.as_str(), "storage": has_storage,
         }));
     }
     if let Err(error) = merged {

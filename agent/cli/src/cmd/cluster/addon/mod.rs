@@ -4,7 +4,7 @@ pub mod application;
 pub mod catalogue;
 pub(in crate::cmd) mod own;
 pub(in crate::cmd) mod set;
-mod sign;
+pub(in crate::cmd) mod sign;
 pub(in crate::cmd) mod upgrade;
 
 use std::path::PathBuf;

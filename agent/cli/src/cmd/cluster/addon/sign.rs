@@ -137,7 +137,7 @@ impl Prepared {
 ///
 /// # Errors
 /// It fails or is replaced, or nothing happens for `limit`.
-pub(super) async fn wait(
+pub(in crate::cmd) async fn wait(
     session: &mut Session<'_>,
     (cluster, name): (&Name, &Name),
     accepted_at: u64,
