@@ -210,6 +210,12 @@ test-age AGE="10y": build
     history=$(target/debug/qb-age {{ AGE }}); \
         QB_AGE="$history" .ci/skips cargo nextest run {{ all }} --profile age --no-tests=fail --no-fail-fast
 
+# Seeded versions of a chart go through Helm 3 and through qb, and the objects must be equal; SEEDS is one, or a range
+[group('test')]
+test-helm SEEDS="1-40": build
+    @.ci/setup apiserver
+    QB_HELM_SEEDS={{ SEEDS }} .ci/cargo-test {{ all }} --lib -- judge::seeded_versions --nocapture
+
 # Every interleaving of the durable queue, checked by loom
 [group('test')]
 test-loom:

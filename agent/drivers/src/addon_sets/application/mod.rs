@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `contents.rs` | [`Contents`]: what goes into a bundle |
 //! | `hooks.rs` | Helm's hooks |
+//! | `leftovers.rs` | what Helm 3 upgrades and a server-side apply refuses |
 //! | `nulls.rs`, `repeats.rs` | what Helm 3 installs and a server-side apply refuses |
 //! | `outline.rs` | the order of the objects |
 //! | `path.rs`, `recipe.rs` | the values that each site generates, and where they go |
@@ -21,6 +22,7 @@ mod contents;
 #[cfg(test)]
 mod helm_tests;
 mod hooks;
+mod leftovers;
 mod nulls;
 mod outline;
 pub mod path;
@@ -36,12 +38,13 @@ use serde::{Deserialize, Serialize};
 
 pub use contents::{Contents, ContentsError, parse, read_objects};
 pub use hooks::{Event, Found, mark_run};
+pub use leftovers::clearing_patch;
 pub use nulls::{drop_nulls, may_refuse_null};
 pub use outline::{Outline, Part, unready};
 pub use pods::{REVISION_LABEL, pod_selector, stuck_pod, waits_in_init};
 pub use progress::{Machine, Ordered, Progress, Report, Seen, Step};
 pub use repeats::keep_first_definitions;
-pub use takeover::takeover_patch;
+pub use takeover::{is_of_release, takeover_patch};
 
 /// The objects in a bundle: one line of JSON for each.
 pub const OBJECTS: &str = "files/objects.jsonl";

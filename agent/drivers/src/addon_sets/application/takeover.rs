@@ -17,13 +17,17 @@ const MARKS: [(&str, &str); 3] = [
     ("f:labels", "f:app.kubernetes.io/managed-by"),
 ];
 
+/// Whether Helm installed an object from the templates of a release with the add-on's name.
+pub fn is_of_release(live: &Value, addon: &str) -> bool {
+    live["metadata"]["annotations"][RELEASE] == addon
+}
+
 /// The merge patch that gives Helm's fields of an object to `manager`; none if Helm has none. `live` has its managed
 /// fields. The patch changes no field itself, and the API refuses it if the object has changed since.
 pub fn takeover_patch(live: &Value, addon: &str, manager: &str) -> Option<Value> {
     let meta = &live["metadata"];
-    let release = meta["annotations"][RELEASE].as_str()?;
     // An application may add a field to an object of another release, whose other fields must stay.
-    if release != addon {
+    if !is_of_release(live, addon) {
         return None;
     }
     let is_of = |entry: &Value, name: &str| entry["manager"] == name && entry["subresource"].is_null();
@@ -76,7 +80,7 @@ fn split_marks(mut fields: Value) -> (Value, Value) {
 }
 
 /// Adds a set of fields to another. A field is a member if it has no children, or the child `.`.
-fn unite(set: &mut Value, more: Value) {
+pub(super) fn unite(set: &mut Value, more: Value) {
     let Value::Object(more) = more else { return };
     let Some(own) = set.as_object_mut() else { return *set = more.into() };
     if own.is_empty() != more.is_empty() {

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::addons::objects::run;
 use crate::host::Host;
+use crate::host::programs::Output;
 use crate::kubernetes::client::kinds_path;
 use crate::kubernetes::records::{REMEDY, cannot_read};
 use crate::service::progress::StepError;
@@ -62,30 +63,55 @@ async fn definition(host: &Host, api_version: &str, kind: &str) -> Result<Value,
     Ok(records::objects(&answer).map_err(cannot_read)?.pop().unwrap_or_default())
 }
 
-/// Gives Helm's fields of an object, if it has any, to the manager that applies it: `manager`, unless it is a Secret.
+/// Gives Helm's fields of these objects to the manager that applies them: `manager`, unless they are Secrets. Returns
+/// whether Helm had any.
 ///
 /// # Errors
-/// The API does not answer, or the object has changed since it was read.
+/// The API does not answer, or an object has changed since it was read.
 pub(super) async fn take_over(
     host: &Host,
-    live: &Value,
+    objects: Vec<&Value>,
     addon: &Name,
     manager: &str,
+) -> Result<bool, StepError> {
+    let mut has_changed = false;
+    for live in objects {
+        let is_secret = live["apiVersion"] == "v1" && live["kind"] == "Secret";
+        let manager = if is_secret { secrets::FIELD_MANAGER } else { manager };
+        let Some(change) = application::takeover_patch(live, addon.as_str(), manager) else { continue };
+        let output = patch(host, live, change).await?;
+        // The answer to a refused patch can quote the object.
+        if is_secret && !output.is_ok() {
+            let name = text(&live["metadata"]["name"]);
+            return Err(StepError::waiting(format!("Secret {name} is not taken over from Helm yet")));
+        }
+        output.success("taking over from Helm", REMEDY)?;
+        has_changed = true;
+    }
+    Ok(has_changed)
+}
+
+/// Prepares an object whose leftovers would make the apply of `manifest` fail.
+///
+/// # Errors
+/// The API does not answer or refuses the result, or the object has changed since it was read.
+pub(super) async fn clear_leftovers(
+    host: &Host,
+    live: &Value,
+    manifest: &Value,
+    manager: &str,
 ) -> Result<(), StepError> {
+    let Some(change) = application::clearing_patch(live, manifest, manager) else { return Ok(()) };
+    patch(host, live, change).await?.success("kubectl patch", REMEDY).map(drop)
+}
+
+async fn patch(host: &Host, live: &Value, change: Value) -> Result<Output, StepError> {
     let (api, kind, meta) = (text(&live["apiVersion"]), text(&live["kind"]), &live["metadata"]);
-    let is_secret = (api, kind) == ("v1", "Secret");
-    let manager = if is_secret { secrets::FIELD_MANAGER } else { manager };
-    let Some(patch) = application::takeover_patch(live, addon.as_str(), manager) else { return Ok(()) };
     let (group, version) = api.split_once('/').unwrap_or(("", api));
     let (resource, name) = (format!("{kind}.{version}.{group}"), text(&meta["name"]));
     let namespace = format!("--namespace={}", text(&meta["namespace"]));
     // The patch can be longer than an argument.
     let args =
         ["patch", &namespace, "--type=merge", "--patch-file=/dev/stdin", "-o", "name", "--", &resource, name];
-    let output = run(host, &args, patch.to_string()).await?;
-    // The answer to a refused patch can quote the object.
-    if is_secret && !output.is_ok() {
-        return Err(StepError::waiting(format!("Secret {name} is not taken over from Helm yet")));
-    }
-    output.success("taking over from Helm", REMEDY).map(drop)
+    run(host, &args, change.to_string()).await
 }

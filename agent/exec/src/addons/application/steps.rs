@@ -179,6 +179,11 @@ impl Pass<'_> {
         Found::of(object, object.find(live), self.update.has_created(object), mark)
     }
 
+    /// Whether a CRD is the add-on's own, or that of the release of Helm which it takes over.
+    fn may_change(&self, crd: &Object, live: &Value) -> bool {
+        self.update.has_created(crd) || application::is_of_release(live, self.job.name.as_str())
+    }
+
     /// Applies objects on the server's side: kubectl's copy in an annotation has no room for a large one.
     async fn apply(
         &mut self,
@@ -186,12 +191,13 @@ impl Pass<'_> {
         mark: Option<&str>,
         keeps_crds: bool,
     ) -> Result<(), StepError> {
-        let live = self.look(numbers).await?;
+        let mut live = self.look(numbers).await?;
         // Only a new version does this: it can remove fields, and so restart pods.
         if mark.is_none() && !keeps_crds && self.machine.runs_hooks() {
             let objects = numbers.iter().filter_map(|number| self.source.outline.object(*number));
-            for found in objects.filter(|one| !one.is_definition()).filter_map(|one| one.find(&live)) {
-                adjust::take_over(self.host, found, &self.job.name, &self.manager).await?;
+            let found = Vec::from_iter(objects.filter_map(|one| one.find(&live)));
+            if adjust::take_over(self.host, found, &self.job.name, &self.manager).await? {
+                live = self.look(numbers).await?;
             }
         }
         let (mut batch, mut bytes, mut missing, mut applied) = (Vec::new(), 0, Vec::new(), Ok(()));
@@ -200,7 +206,7 @@ impl Pass<'_> {
             let object = self.source.object(number)?;
             match object.find(&live) {
                 // Somebody else's CRD may be newer, and an older schema drops fields of stored objects.
-                Some(_) if object.is_definition() && (keeps_crds || !self.update.has_created(object)) => {
+                Some(found) if object.is_definition() && (keeps_crds || !self.may_change(object, found)) => {
                     continue;
                 }
                 Some(_) => {}
@@ -208,6 +214,9 @@ impl Pass<'_> {
             }
             let (mut manifest, size) = self.source.manifest(number)?;
             applied = schema.drop_nulls(self.host, &mut manifest).await;
+            if let (Ok(()), Some(found)) = (&applied, object.find(&live)) {
+                applied = adjust::clear_leftovers(self.host, found, &manifest, &self.manager).await;
+            }
             if applied.is_err() {
                 break;
             }

@@ -151,10 +151,13 @@ impl Cluster {
 
     /// Has Helm install or upgrade the release `shop` with this template.
     pub(super) fn helm(&self, namespace: &str, template: &str) {
+        self.try_helm(namespace, template).unwrap();
+    }
+
+    pub(super) fn try_helm(&self, namespace: &str, template: &str) -> Result<String, String> {
         write(&self.temp.path().join("shop/Chart.yaml"), "{apiVersion: v2, name: shop, version: 1.0.0}");
         write(&self.temp.path().join("shop/templates/all.yaml"), template);
         self.try_run(&format!("helm upgrade --install shop ./shop --create-namespace -n {namespace}"), "")
-            .unwrap();
     }
 
     /// Unpacks a version of the application `shop` in the namespace `default`.

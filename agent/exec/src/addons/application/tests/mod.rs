@@ -2,8 +2,10 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod chart;
 mod cluster;
 mod generated;
+mod judge;
 
 use serde_json::{Value, json};
 
