@@ -2,6 +2,7 @@
 //!
 //! - An apply removes only what its manager owns. A default belongs to nobody, so it stays beside a field that excludes it:
 //!   `rollingUpdate` beside the strategy `Recreate`, or a volume's `emptyDir` beside another source.
+//! - So do the defaults inside a field that becomes `null`, such as a probe, which is then incomplete.
 //! - An apply that removes the last key of a map leaves `null` instead of `{}`, which the schema of a custom resource refuses.
 
 use serde_json::{Map, Value, json};
@@ -25,6 +26,30 @@ pub fn clearing_patch(live: &Value, manifest: &Value, manager: &str) -> Option<V
     };
     patch["metadata"]["resourceVersion"] = live["metadata"]["resourceVersion"].clone();
     Some(patch)
+}
+
+/// Leaves out each field of a built-in object that is null in `manifest` and a structure in `live`, so that the apply
+/// removes all of it. Other nulls stay: in a map of strings, one stands for the empty string.
+pub fn omit_cleared(manifest: &mut Value, live: &Value) {
+    fn below(wanted: &mut Value, live: &Value) {
+        match wanted {
+            Value::Object(fields) => fields.retain(|name, value| {
+                below(value, &live[name]);
+                !(value.is_null() && live[name].is_object())
+            }),
+            Value::Array(all) => {
+                for entry in all {
+                    if let Some(old) = items(live).find(|old| old["name"] == entry["name"]) {
+                        below(entry, old);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+    if Object::of(manifest).is_ok_and(|object| !object.group_kind().0.contains('.')) {
+        below(manifest, live);
+    }
 }
 
 fn is_own(entry: &Value, manager: &str) -> bool {

@@ -38,7 +38,7 @@ use serde::{Deserialize, Serialize};
 
 pub use contents::{Contents, ContentsError, parse, read_objects};
 pub use hooks::{Event, Found, mark_run};
-pub use leftovers::clearing_patch;
+pub use leftovers::{clearing_patch, omit_cleared};
 pub use nulls::{drop_nulls, may_refuse_null};
 pub use outline::{Outline, Part, unready};
 pub use pods::{REVISION_LABEL, pod_selector, stuck_pod, waits_in_init};

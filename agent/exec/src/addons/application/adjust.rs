@@ -91,16 +91,17 @@ pub(super) async fn take_over(
     Ok(has_changed)
 }
 
-/// Prepares an object whose leftovers would make the apply of `manifest` fail.
+/// Prepares an object and its manifest where leftovers would make the apply fail.
 ///
 /// # Errors
 /// The API does not answer or refuses the result, or the object has changed since it was read.
 pub(super) async fn clear_leftovers(
     host: &Host,
     live: &Value,
-    manifest: &Value,
+    manifest: &mut Value,
     manager: &str,
 ) -> Result<(), StepError> {
+    application::omit_cleared(manifest, live);
     let Some(change) = application::clearing_patch(live, manifest, manager) else { return Ok(()) };
     patch(host, live, change).await?.success("kubectl patch", REMEDY).map(drop)
 }

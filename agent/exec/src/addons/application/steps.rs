@@ -215,7 +215,7 @@ impl Pass<'_> {
             let (mut manifest, size) = self.source.manifest(number)?;
             applied = schema.drop_nulls(self.host, &mut manifest).await;
             if let (Ok(()), Some(found)) = (&applied, object.find(&live)) {
-                applied = adjust::clear_leftovers(self.host, found, &manifest, &self.manager).await;
+                applied = adjust::clear_leftovers(self.host, found, &mut manifest, &self.manager).await;
             }
             if applied.is_err() {
                 break;

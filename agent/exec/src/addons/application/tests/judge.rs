@@ -245,7 +245,8 @@ async fn with_controllers() -> Cluster {
 
 #[tokio::test]
 async fn seeded_versions_have_the_objects_that_helm_gives_them() {
-    let seeds = std::env::var("QB_HELM_SEEDS").unwrap_or_else(|_| "1-2".to_owned());
+    // The first has a takeover, and the second a version that fails.
+    let seeds = std::env::var("QB_HELM_SEEDS").unwrap_or_else(|_| "4-5".to_owned());
     let (first, last) = seeds.split_once('-').unwrap_or((&seeds, &seeds));
     let (cluster, mut failed) = (with_controllers().await, Vec::new());
     for seed in first.parse::<u64>().unwrap()..=last.parse().unwrap() {
@@ -271,12 +272,15 @@ async fn defaults_and_emptied_maps_do_not_stop_an_upgrade() {
     let mut chart = Author::plain();
     pair.upgrade(1, &chart, true).await.unwrap();
     author.add(&mut chart, "Deployment");
+    let probe = json!({"tcpSocket": {"port": 80}});
+    chart.last_mut().unwrap()["spec"]["template"]["spec"]["containers"][0]["readinessProbe"] = probe;
     author.add(&mut chart, "Till");
     pair.upgrade(2, &chart, false).await.unwrap();
     let rolling = chart.clone();
     for object in &mut chart {
         if object["kind"] == "Deployment" {
             object["spec"]["strategy"] = json!({"type": "Recreate"});
+            object["spec"]["template"]["spec"]["containers"][0]["readinessProbe"] = Value::Null;
             object["spec"]["template"]["spec"]["volumes"][0]["configMap"] = json!({"name": "web"});
         } else if object["kind"] == "Till" {
             object["spec"]["tuning"] = json!({});
