@@ -42,7 +42,13 @@ fn large_state(linked: &mut Linked) -> Result<()> {
     // The state has dropped the founding record, and now also the node that rests on it.
     let door = socket(site, "node-2")?;
     site.qb.ok(&["--door", &door, "node", "revoke", "node-1", "--confirm", "node-1"])?;
-    ["node-1", "node-3"].iter().try_for_each(|name| site.agent(name)?.stop())?;
+    site.agent("node-1")?.stop()?;
+    // Two machines end up with one voter, their leader. Only its loss needs a recovery.
+    let leader = eventually(GROWN, "another machine leads", || {
+        Some(site.leader()?).filter(|name| name != "node-1").context("the revoked one still leads")
+    })?;
+    site.agent(&leader)?.stop()?;
+    let door = socket(site, if leader == "node-2" { "node-3" } else { "node-2" })?;
     eventually(GROWN, "the site is recovered", || {
         site.qb.ok(&["--door", &door, "site", "recover", "--force", "--confirm", "lyon"])
     })?;
