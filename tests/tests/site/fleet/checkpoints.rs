@@ -100,3 +100,36 @@ fn a_new_computer_reads_what_is_in_force_and_the_rest_is_archived() {
         comes_back(fleet)
     });
 }
+
+#[test]
+fn a_site_whose_next_entry_is_lost_joins_again() {
+    Fleet::test(212, |fleet| {
+        with_dark_site(fleet)?;
+        fleet.deploy_versions(".", 0..200)?;
+        fleet.on_computers("qb fleet show | sed -n 's/^id  *//p' >id; new late acme")?;
+        fleet.repair_from("late")?;
+        fleet.site("nice")?.start()?;
+        fleet.soon("qb fleet status 2>&1 | grep 'qb fleet join nice --again'")?;
+        fleet
+            .shell("fails 3 'lacks archived entries' qb fleet join nice -y; qb fleet join nice --again -y")?;
+        fleet.shell("fails 0 'confirmed by 2 sites' qb node policy --consent on --all-sites -y --wait=120s")
+    });
+}
+
+#[test]
+fn a_fork_shows_and_is_repaired_after_its_entries_were_archived() {
+    Fleet::test(213, |fleet| {
+        fleet.join("lyon", 1, &[])?;
+        fleet.relay.kill();
+        fleet.shell("cp -a relay backup; cp -a fleets fleets-then")?;
+        fleet.relay.start()?;
+        fleet.shell("qb node policy --consent on --all-sites -y --wait=60s")?;
+        fleet.relay.kill();
+        fleet.shell("rm -r relay fleets; mv backup relay; mv fleets-then fleets")?;
+        fleet.relay.start()?;
+        fleet.deploy_versions(".", 0..200)?;
+        fleet.soon("qb fleet status -o json | grep fleet-fork")?;
+        fleet.shell("fails 3 'lyon --again' qb fleet join lyon -y; qb fleet join lyon --again -y")?;
+        fleet.shell("fails 0 'confirmed by 1 site' qb node policy --consent off --all-sites -y --wait=120s")
+    });
+}

@@ -7,7 +7,7 @@ use qb_model::fleet::entry::{ListedSite, site_lists};
 use qb_model::fleet::log::FleetLog;
 use qb_model::fleet::report::FleetPosition;
 use qb_model::fleet::summary::SiteInput;
-use qb_model::{Name, SiteId};
+use qb_model::{Millis, Name, SiteId};
 
 use super::membership::{Batch, LabelChanges, LimitFlags, sign};
 use super::progress::pause;
@@ -53,8 +53,10 @@ fn position<'a>(log: &FleetLog, reports: &'a [SiteInput], site: SiteId) -> Optio
     member_report(log, reports.iter().find(|one| one.id == site)?)?.fleet.as_ref()
 }
 
+/// Whether the log ends at a site's position, or holds the entry that continues from there.
 fn follows(log: &FleetLog, at: &FleetPosition) -> bool {
-    log.may_contain(&FleetHead { seq: at.seq, digest: at.head })
+    log.head() == FleetHead { seq: at.seq, digest: at.head }
+        || log.get(at.seq.saturating_add(1)).is_some_and(|next| next.entry().parent == at.head)
 }
 
 pub(super) async fn run(ctx: &Ctx, args: &JoinArgs) -> Result<(), CliError> {
@@ -152,10 +154,23 @@ async fn join(
         args.limits.applied_to(&old_limits),
     );
     site_lists([listed.clone()]).iter().try_for_each(|body| fleet.check(body).map(drop))?;
+    // Only the archive tells a site on a fork from one that is far behind.
+    let at = position(log, reports, site).filter(|_| old.is_some());
+    let next = at.map_or(u64::MAX, |at| at.seq.saturating_add(1));
+    let history = Box::pin(fleet.with_history(log, next, Millis(0))).await?;
+    let is_cut_off = next < history.complete_from();
+    if is_cut_off && !args.again {
+        let name = &session.site.name;
+        return Err(CliError::refused("The relay lacks archived entries that the site has not received.")
+            .remedy(format!(
+                "to skip them: qb fleet join {name} --again\nthen repeat the orders that it has missed"
+            )));
+    }
     let has_diverged = old.is_some_and(|old| {
         !log.may_contain(&old.joined)
             || old.people.as_ref().is_some_and(|people| !log.contains(&people.head()))
-            || position(log, reports, site).is_some_and(|at| !follows(log, at))
+            || is_cut_off
+            || at.is_some_and(|at| !follows(&history, at))
     });
     if has_diverged && !args.again {
         let name = &session.site.name;

@@ -7,11 +7,12 @@ use qb_model::fleet::selector::Selector;
 use qb_model::fleet::summary::{Health, LogFacts, Now, SiteInput, SiteSummary, Summary};
 use qb_model::{Digest, Name};
 
-use super::sign::labels;
+use super::sign::{labels, member_report};
 use crate::args::Format;
 use crate::args::filter::FilterArgs;
 use crate::context::Ctx;
 use crate::error::{CliError, Exit};
+use crate::fleet::FleetSession;
 use crate::out::filter::{RowFilter, hidden_rows};
 
 /// From how many percent of the room for changes of people the status warns.
@@ -68,6 +69,22 @@ fn split_search(words: Vec<String>) -> Result<(Vec<Selector>, Vec<String>), CliE
     Ok((selectors, terms))
 }
 
+/// Reads the archive back to the connected site that is furthest behind, so that a fork still shows after its entries were
+/// archived. Names the sites that can get no further entry.
+async fn read_positions(fleet: &mut FleetSession<'_>, sites: &[SiteInput]) -> Result<(), CliError> {
+    let position = |site: &SiteInput| Some(member_report(&fleet.log, site)?.fleet.as_ref()?.seq);
+    let connected = sites.iter().filter(|site| site.connected);
+    let positions = Vec::from_iter(connected.filter_map(|site| Some((position(site)?, &site.name))));
+    fleet.read_history(positions.iter().map(|(seq, _)| *seq).min().unwrap_or(u64::MAX)).await?;
+    let from = fleet.log.complete_from();
+    for (_, name) in positions.iter().filter(|(seq, _)| seq.saturating_add(1) < from) {
+        fleet.ctx.out.print_err(&format!(
+            "The relay lacks archived entries that {name} needs, so it gets no orders or changes of people. To skip them: qb fleet join {name} --again"
+        ));
+    }
+    Ok(())
+}
+
 /// Runs `qb fleet status`.
 ///
 /// # Errors
@@ -83,6 +100,7 @@ pub async fn run(ctx: &Ctx, args: StatusArgs) -> Result<Exit, CliError> {
     if inputs.iter().filter_map(seq).max() > Some(fleet.log.head().seq) {
         fleet.refresh().await?;
     }
+    Box::pin(read_positions(&mut fleet, &inputs)).await?;
     let (out, clock, total) = (&ctx.out, ctx.out.clock(), inputs.len());
     let (log, date) = (LogFacts::new(&fleet.log, clock.now), clock.day());
     let now = Now { time: clock.now, date: &date };
