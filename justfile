@@ -534,7 +534,7 @@ test-vm FILTER="": build
     @QB_PACKAGES_FROM= .ci/packages
     QB_PACKAGES_FROM= QB_BIN_DIR="$PWD/target/portable" .ci/cargo-test {{ all }} --test vm --no-fail-fast -- {{ FILTER }} --test-threads=1 --nocapture
 
-# Figures as JSON lines, on release binaries; also --builds, `site`, `leader`, `relay`, `fleet`, `portal`, `rest`, `growth`, `age`, `balancers`, `preflight`
+# Figures as JSON lines, on release binaries; also --builds, `site`, `leader`, `relay`, `fleet`, `portal`, `rest`, `growth`, `age`, `balancers`, `preflight`, `volumes`
 [group('measure and search')]
 [positional-arguments]
 bench *ARGS: web
@@ -554,6 +554,7 @@ bench *ARGS: web
     fi; \
     cargo build --locked --release -p qb-agent -p qb-exec -p qb-cli -p qb-relay -p qb-tests --bins; \
     [ "${1:-}" != fleet ] || .ci/setup postgres browser; \
+    [ "${1:-}" != volumes ] || .ci/setup restic; \
     case "${1:-}" in site | relay) .ci/setup bench;; leader | rest | growth) ;; *) exec target/release/qb-bench "$@";; esac; \
     cargo build --locked --release -p qb-agent --example qb-voter; \
     exec unshare --map-root-user --net sh -euc 'ip link set lo up; \

@@ -182,6 +182,7 @@ impl Agent {
         })));
         tasks.spawn(backup_copies::run(services.bundles.clone(), current_upkeep.clone(), copy_failure));
         tasks.spawn(services.targets.clone().run());
+        tasks.spawn(node.cancel.clone().run_until_cancelled_owned(services.volumes.clone().run()));
         tasks.spawn(services.channels.clone().run());
         tasks.spawn(crate::cluster::successors::run(node.clone()));
         tasks.spawn(join_secrets::renew_kubelet(node.clone()));
@@ -274,6 +275,7 @@ impl Agent {
                 .chain(crate::site::attestation::measures(&parts.attestor))
                 .chain(parts.archive.measure())
                 .chain(api::tls::measure_certificate(&parts.node))
+                .chain(parts.volumes.measure())
                 .chain(crate::cluster::successors::measure(&parts.node))
                 .collect()
         };

@@ -6,6 +6,7 @@ mod knock;
 mod members;
 mod preflight;
 mod report;
+mod volumes;
 
 use qb_model::alerts::{AlertList, AlertListVersion};
 use qb_model::board::Board;
@@ -24,6 +25,7 @@ pub use preflight::{OpenAnswer, OpenPorts, ProbeRequest, SurveyHost, Target};
 #[cfg(test)]
 pub(crate) use report::tests;
 pub use report::{Report, ReportAnswer, ReportContent};
+pub use volumes::{RepositoryAnswer, RepositoryRequest};
 
 /// Kinds of requests. The numbers are part of the wire format: a number is never reused for another kind.
 pub mod kind {
@@ -141,6 +143,13 @@ pub mod kind {
     pub const KEEP_COPY: u8 = 101;
     /// Get the digests of all bundles that a node has, of which its report names only some.
     pub const BUNDLES: u8 = 102;
+    /// Use a repository for volumes, on the bulk lane: [`super::RepositoryRequest`], answered by [`super::RepositoryAnswer`].
+    pub const REPOSITORY: u8 = 103;
+    /// Get a node's backups of volumes, answered by a [`crate::cluster::volumes::places::Status`].
+    pub const VOLUMES: u8 = 104;
+    /// Ask a control plane node to give a restored volume its claim: the order's citation and a [`qb_exec::RestoredClaim`],
+    /// answered by lines.
+    pub const BIND_CLAIM: u8 = 105;
     /// Open a tunnel to a cluster, on the bulk lane: the cluster's name, answered by the tunnel's number.
     pub const TUNNEL_OPEN: u8 = 110;
     /// Send bytes into a tunnel, on the bulk lane: [`crate::cluster::tunnel::forward::TunnelBytes`].

@@ -149,6 +149,7 @@ class Renewal:
                     "containerd": newer.containerd_for(self.publishers, minor, previous["containerd"]),
                     "runc": previous["runc"],
                     "cni": previous["cni"],
+                    **{name: previous[name] for name in ["restic"] if name in previous},
                     "extra_images": newer.extra_images(self.publishers, previous, images),
                 }
             text = with_release(with_minor(self.texts["releases.toml"], fields), minor, version, images)

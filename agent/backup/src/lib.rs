@@ -15,11 +15,13 @@
 //! | `sealed.rs` | writes and reads the format |
 //! | `keys.rs` | seals the file's key to a person |
 //! | `secret.rs`, `data_key.rs` | secrets that are sealed to machines; the keys of a cluster's secrets |
+//! | `password.rs` | the password of a node's restic repository |
 //! | `segment.rs` | the files of a site's audit archive |
 //! | `shell/` | encrypts and records shell sessions, for `qb` and the executor |
 
 mod data_key;
 mod keys;
+mod password;
 mod sealed;
 mod secret;
 mod segment;
@@ -31,6 +33,7 @@ use serde::{Deserialize, Serialize};
 
 pub use data_key::{DataKey, EncryptError, data_lines, encrypted_data, secret_check};
 pub use keys::{KeyError, recipients};
+pub use password::{PasswordDescription, describe_password, open_password, seal_password};
 pub use sealed::{Header, OpenError, Opener, SealError, is_sealed, seal};
 pub use secret::{open_secret, seal_secret};
 pub use segment::{SEGMENT_BYTES, Segment, SegmentDescription, SegmentError, Span};

@@ -115,7 +115,7 @@ impl Release {
         format!("{}/{image}", images::registry(&self.version).unwrap_or(REGISTRY))
     }
 
-    /// The version of a part: `containerd`, `runc`, `cni`, `etcd`, `crictl`, or a program of Kubernetes itself.
+    /// The version of a part: `containerd`, `runc`, `cni`, `etcd`, `crictl`, `restic`, or a program of Kubernetes itself.
     /// None if this release needs no such part.
     pub fn part(&self, name: &str) -> Option<&Version> {
         if name.starts_with("kube") { Some(&self.version) } else { self.parts.get(name) }
@@ -202,6 +202,7 @@ struct Line {
     runc: Version,
     cni: Version,
     crictl: Option<Version>,
+    restic: Option<Version>,
     #[serde(default)]
     extra_images: Vec<String>,
     tested: Option<Tested>,
@@ -263,6 +264,7 @@ impl Line {
         })?;
         let parts = [("containerd", self.containerd), ("runc", self.runc), ("cni", self.cni)];
         let parts = parts.into_iter().chain(self.crictl.map(|version| ("crictl", version)));
+        let parts = parts.chain(self.restic.map(|version| ("restic", version)));
         let minor = Minor {
             number,
             end_of_support: self.end_of_support,

@@ -22,6 +22,7 @@
 //! | `lifecycle/` | joining, upgrading, leaving, adopting and handing back |
 //! | `kubernetes/` | kubeadm, kubelet and containerd; the API client; the cluster's health |
 //! | `etcd/` | backups, restores and defragmentation |
+//! | `volumes/` | backups and restores of the contents of volumes |
 //! | `config/` | options, node groups and registries |
 //! | `nodes/` | Node objects, labels, drains and failover |
 //! | `network/` | the pod network, network policies and probes |
@@ -67,6 +68,7 @@ mod nodes;
 mod security;
 mod service;
 mod software;
+mod volumes;
 
 pub use addons::AddonRequest;
 pub use config::desired_state::{DesiredStateRequest, VerifiedDesiredState};
@@ -118,6 +120,10 @@ pub use software::bundle::{Bundle, TakeError, UnpackError, file_of};
 pub use software::removal;
 pub use software::version::{set_version, version};
 pub use software::versions;
+pub use volumes::job::{
+    BackupPlan, Keep, Place, Places, Report as VolumeReport, RestoredClaim, VolumeRequest, VolumeResult,
+    VolumeWork,
+};
 
 #[cfg(test)]
 #[path = "released_tests.rs"]

@@ -45,14 +45,18 @@ pub fn empty(folder: &Path) -> Result<(), BuildError> {
     }
 }
 
-/// Extracts the named files from an archive, possibly with gzip. Each must exist in it as a regular file.
+/// Extracts the named files from an archive, possibly with gzip. Each must exist in it as a regular file. A file
+/// with bzip2 is no archive, but the one file that is named.
 ///
 /// # Errors
 /// The archive is damaged or lacks a file, or the folder cannot be written.
 pub fn unpack(archive: &Path, take: &BTreeMap<String, RelPath>, into: &Path) -> io::Result<()> {
-    let mut magic = [0; 2];
-    let packed = File::open(archive)?.read_exact(&mut magic).is_ok() && magic == [0x1f, 0x8b];
-    let file = File::open(archive)?;
+    let mut magic = Vec::new();
+    File::open(archive)?.take(3).read_to_end(&mut magic)?;
+    let (file, packed) = (File::open(archive)?, magic.starts_with(&[0x1f, 0x8b]));
+    if let ([place], b"BZh") = (&Vec::from_iter(take.values())[..], &magic[..]) {
+        return copy(&mut bzip2_rs::DecoderReader::new(file).take(BUNDLE_BYTES), &into.join(place.as_str()));
+    }
     let reader: Box<dyn Read> = if packed { Box::new(GzDecoder::new(file)) } else { Box::new(file) };
     let mut left = take.clone();
     for entry in tar::Archive::new(reader).entries()? {
@@ -69,5 +73,24 @@ pub fn unpack(archive: &Path, take: &BTreeMap<String, RelPath>, into: &Path) -> 
     match left.keys().next() {
         None => Ok(()),
         Some(missing) => Err(io::Error::other(format!("the archive contains no file {missing}"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    #[test]
+    fn a_file_with_bzip2_is_the_program_itself() {
+        let packed = b"\x42\x5a\x68\x39\x31\x41\x59\x26\x53\x59\xee\x82\x7b\xc8\x00\x00\x00\x91\x80\x40\x00\x20\x82\xd0\x00\x20\x00\x22\x18\x02\x18\x00\xac\x45\xcb\x85\xdc\x91\x4e\x14\x24\x3b\xa0\x9e\xf2\x00";
+        let (dir, take) =
+            (tempfile::tempdir().unwrap(), [("restic".to_owned(), "bin/restic".parse().unwrap())].into());
+        let unpack = |bytes: &[u8], into: &str| {
+            std::fs::write(dir.path().join("download"), bytes).unwrap();
+            super::unpack(&dir.path().join("download"), &take, &dir.path().join(into))
+        };
+        unpack(packed, "whole").unwrap();
+        assert_eq!(std::fs::read(dir.path().join("whole/bin/restic")).unwrap(), b"a program");
+        assert!(unpack(&packed[..20], "cut").is_err());
     }
 }

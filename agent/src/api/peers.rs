@@ -172,6 +172,8 @@ impl PeerRequests {
             kind::MANUAL_EDITS => answer(body, &manual_edits::ask_executor(node, read(body)?).await?),
             kind::REMOVED_APIS => answer(body, &super::upgrade_plan::ask_executor(node, read(body)?).await?),
             kind::TARGET => answer(body, &self.with.targets.status(&read(body)?)),
+            kind::VOLUMES => answer(body, &self.with.volumes.status()),
+            kind::BIND_CLAIM => answer(body, &self.with.volumes.bind(from, read(body)?).await?),
             kind::LEDGER => answer(body, &self.with.channels.ledger(&read(body)?)),
             kind::SENT => answer(body, &self.with.channels.adopt(from, read(body)?).await),
             kind::SECRET_KEY => answer(body, &secret_keys::provide(node, from, read(body)?).await?),
@@ -234,6 +236,7 @@ impl PeerRequests {
                 let run: String = read(body)?;
                 answer(body, &self.with.preflight.runs.find(&run))
             }
+            kind::REPOSITORY => answer(body, &self.with.volumes.serve(from, read(body)?).await?),
             kind::TUNNEL_OPEN => {
                 answer(body, &tunnel::forward::accept(&self.with.tunnels, from, read(body)?)?)
             }

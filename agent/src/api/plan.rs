@@ -3,6 +3,7 @@
 
 mod adoption;
 mod disruption;
+mod volumes;
 
 use qb_consensus::RaftView;
 use qb_drivers::Observed;
@@ -63,6 +64,7 @@ impl Planner<'_> {
         if let Some(obstacle) = obstacle.filter(|_| refusal.is_none()) {
             view.changes.extend(self.queue_warnings(&intent.action, &obstacle, &view.nodes));
         } else if let Ok(after) = after {
+            view.changes.extend(self.volume_warnings(&intent.action));
             view.changes.extend(self.disruption(&intent.action, &after, &view.nodes));
         }
         view

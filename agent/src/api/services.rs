@@ -7,6 +7,7 @@ use super::member_knocks::MemberKnocks;
 use crate::cluster::backup_targets::BackupTargets;
 use crate::cluster::balancer::ApiServers;
 use crate::cluster::tunnel::Tunnels;
+use crate::cluster::volumes::Volumes;
 use crate::context::node::Node;
 use crate::membership::knock::server::KnockListener;
 use crate::monitor::alerts::Alerts;
@@ -26,6 +27,8 @@ use crate::uplink::table::Uplinks;
 pub struct Services {
     /// The targets for backups that this node writes to.
     pub targets: Arc<BackupTargets>,
+    /// The backups of volumes.
+    pub volumes: Arc<Volumes>,
     /// The channels on which this node sends alerts.
     pub channels: Arc<Channels>,
     /// The node.

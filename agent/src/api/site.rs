@@ -165,6 +165,10 @@ impl Site for AgentSite {
         Ok(super::standing::targets(&self.with).await)
     }
 
+    async fn volume_backups(&self) -> Answer<qb_portal::view::VolumeBackupsView> {
+        Ok(self.with.volumes.site_view().await)
+    }
+
     async fn care(&self) -> Answer<qb_portal::view::CareView> {
         Ok(self.with_data(false, |data| data.policies()).await)
     }

@@ -36,8 +36,8 @@ const DEADLINE: Duration = Duration::from_secs(3);
 
 /// A machine that could keep a copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Candidate {
-    node: NodeId,
+pub(super) struct Candidate {
+    pub(super) node: NodeId,
     zone: String,
     /// Whether it is a control plane node of the cluster, which has backups of its own.
     control_plane: bool,
@@ -45,10 +45,10 @@ struct Candidate {
 }
 
 /// The machines that keep copies of a cluster's backup: first those in other zones than the one that took it, then those
-/// that have none of their own. Equal ones are chosen by a hash, so that a large site spreads the copies.
-fn places(zone: &str, cluster: &Name, bytes: u64, mut all: Vec<Candidate>) -> Vec<NodeId> {
+/// that have none of their own. Equal ones are chosen by a hash of `seed`, so that a large site spreads the copies.
+pub(super) fn places(zone: &str, seed: &[u8], bytes: u64, mut all: Vec<Candidate>) -> Vec<NodeId> {
     let hash = |node: &NodeId| {
-        let mut hash = Sha256::new_with_prefix(cluster.as_str());
+        let mut hash = Sha256::new_with_prefix(seed);
         hash.update(node.0);
         <[u8; 32]>::from(hash.finalize())
     };
@@ -57,7 +57,7 @@ fn places(zone: &str, cluster: &Name, bytes: u64, mut all: Vec<Candidate>) -> Ve
     all.into_iter().take(COPIES).map(|candidate| candidate.node).collect()
 }
 
-fn candidates(
+pub(super) fn candidates(
     state: &SiteState,
     board: &Board,
     me: NodeId,
@@ -156,7 +156,7 @@ async fn copy(bundles: &Arc<Bundles>, (cluster, taken): &(Name, Millis)) -> Resu
         // Nobody else is there: the copy on this machine can still be saved elsewhere.
         return Ok(true);
     }
-    let chosen = places(&node.facts().zone, cluster, bytes, all);
+    let chosen = places(&node.facts().zone, cluster.as_str().as_bytes(), bytes, all);
     if chosen.is_empty() {
         let (need, agent) = (
             bytes.saturating_add(SPARE) >> 20,
@@ -202,9 +202,8 @@ mod tests {
 
     #[test]
     fn copies_go_to_other_zones_and_to_machines_without_a_backup_of_their_own() {
-        let cluster: Name = "prod".parse().unwrap();
         let of = |zone: &str, all: &[Candidate]| -> BTreeSet<u8> {
-            places(zone, &cluster, 100 << 20, all.to_vec()).iter().map(|node| node.0[0]).collect()
+            places(zone, b"prod", 100 << 20, all.to_vec()).iter().map(|node| node.0[0]).collect()
         };
         let all = [
             candidate(1, "a", false, 10),
@@ -218,7 +217,6 @@ mod tests {
         assert_eq!(of("b", &all[1..4]), BTreeSet::from([2, 4]));
         assert!(of("a", &[]).is_empty());
         let many: Vec<_> = (1..=40).map(|n| candidate(n, "", false, 10)).collect();
-        let other: Name = "test".parse().unwrap();
-        assert_ne!(places("", &cluster, 0, many.clone()), places("", &other, 0, many), "they are spread");
+        assert_ne!(places("", b"prod", 0, many.clone()), places("", b"test", 0, many), "they are spread");
     }
 }

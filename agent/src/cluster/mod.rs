@@ -27,6 +27,7 @@
 //! | `etcd_member` | has this node's damaged etcd member replaced, by an order or by healing |
 //! | `backup_copies` | copies of the cluster's newest backup on other machines |
 //! | `backup_targets` | copies of backups outside the site |
+//! | `volumes` | backups of the contents of volumes, at those targets and on other machines |
 //! | `audit_copies` | copies of the site's audit archive at those targets |
 //! | `successors` | hands the secrets of targets and channels to the machines that take them over |
 //! | `upkeep` | backups on request; the state of certificates and backups for the report |
@@ -63,3 +64,4 @@ pub mod standing;
 pub mod successors;
 pub mod tunnel;
 pub mod upkeep;
+pub mod volumes;

@@ -121,6 +121,13 @@ pub fn free_bytes(dir: &Path) -> Result<u64, FileError> {
     Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
+/// Free space on the disk of a directory, in percent of its size.
+pub fn free_percent(dir: &Path) -> Result<u64, FileError> {
+    let disk = rustix::fs::statvfs(dir)
+        .map_err(|errno| io("read the free space of the disk of", dir)(errno.into()))?;
+    Ok(disk.f_bavail.saturating_mul(100).checked_div(disk.f_blocks).unwrap_or(0))
+}
+
 /// Deletes a file. Returns false if it did not exist.
 pub fn remove(path: &Path) -> Result<bool, FileError> {
     match fs::remove_file(path) {

@@ -10,6 +10,7 @@ use crate::cluster::backup_targets::BackupTargets;
 use crate::cluster::drain::Drainer;
 use crate::cluster::join_secrets::JoinSecrets;
 use crate::cluster::tunnel::Tunnels;
+use crate::cluster::volumes::Volumes;
 use crate::context::admission::{self, Admission};
 use crate::context::config::Config;
 use crate::context::enrolment::Enrolment;
@@ -111,6 +112,7 @@ impl Agent {
             node: node.clone(),
             channels: Arc::new(Channels::open(alerts.clone())),
             targets: Arc::new(BackupTargets::new(bundles.clone(), epochs.clone(), archive.clone())),
+            volumes: Arc::new(Volumes::open(node.clone())),
             archive,
             epochs,
             attestor: attestor.clone(),

@@ -8,7 +8,7 @@ use tokio::fs;
 use crate::Pace;
 use crate::stream::{self, Output};
 
-fn explained(folder: &Path, error: &io::Error) -> io::Error {
+pub(crate) fn explained(folder: &Path, error: &io::Error) -> io::Error {
     let remedy = match error.kind() {
         ErrorKind::NotFound => "; mount the share and create the folder",
         ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => {

@@ -9,6 +9,7 @@
 //! | `written.rs` | the copies that a writer has read back, and those that it may delete. Pure |
 //! | `s3.rs`, `sftp.rs`, `folder.rs` | the kinds |
 //! | `s3/upload.rs`, `s3/versions.rs`, `s3/xml.rs` | uploads in parts; versions and locks; the server's answers |
+//! | `restic/` | the repositories that hold the contents of volumes |
 //! | `stream.rs` | reads files at a limited rate, and hashes them |
 //!
 //! No error holds a secret or a signed address. A copy that was interrupted never has its final name. Memory does not
@@ -17,6 +18,7 @@
 mod copies;
 mod folder;
 mod listing;
+pub mod restic;
 mod s3;
 mod sftp;
 mod stream;
@@ -110,6 +112,11 @@ impl Store {
             _ => return Err(forms()),
         };
         Ok(Self { kind, pace: Pace { kib_per_s: target.kib_per_s, part_bytes: PART_BYTES, outage: OUTAGE } })
+    }
+
+    /// A folder of this machine, which must exist.
+    pub fn folder(path: PathBuf) -> Self {
+        Self { kind: Kind::Folder(path), pace: Pace { kib_per_s: 0, part_bytes: PART_BYTES, outage: OUTAGE } }
     }
 
     /// Sets the size above which a copy is sent in parts, and that of each part. S3 takes none below 5 MiB.

@@ -93,6 +93,11 @@ pub(crate) fn is_invalid(error: &Error) -> bool {
     })
 }
 
+/// Whether the server says that there is no such file.
+pub(crate) fn is_missing(error: &Error) -> bool {
+    Refusal::of(error).is_some_and(|refusal| refusal.code == "NoSuchKey")
+}
+
 /// Reads a target's secret as it was sealed: access key and secret key, and for `qb backup fetch` a session token, in a line
 /// each. Version 0.2.0 sealed users' files whole, so these are read as it read them; `qb` reads files before it seals.
 fn credentials(text: &str) -> Option<Credentials> {
@@ -286,6 +291,43 @@ impl S3 {
             }
         }
         Err(endless())
+    }
+
+    /// The last part of the `key` of each `element` in a listing, with its size.
+    async fn names(
+        &self,
+        query: &[(&str, &str)],
+        element: &str,
+        key: &str,
+    ) -> io::Result<Vec<(String, u64)>> {
+        let (mut all, mut is_listing, most) = (Vec::new(), true, PAGE_ENTRIES.to_string());
+        let query = [query, &[("list-type", "2"), ("max-keys", &most)]].concat();
+        let read = |page: &str| {
+            is_listing &= page.contains("<ListBucketResult");
+            for entry in xml::all(page, element) {
+                let path = xml::text(entry, key);
+                let path = percent_encoding::percent_decode_str(&path).decode_utf8_lossy();
+                let name = path.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
+                all.push((name.to_owned(), xml::text(entry, "Size").parse().unwrap_or_default()));
+            }
+        };
+        self.pages(None, &query, &[("continuation-token", "NextContinuationToken")], read).await?;
+        if is_listing {
+            Ok(all)
+        } else {
+            Err(Error::other("the response is not an S3 listing: check the address"))
+        }
+    }
+
+    /// The folders in the target's own.
+    pub(crate) async fn folders(&self) -> io::Result<Vec<String>> {
+        let query = [("delimiter", "/"), ("prefix", self.folder.as_str())];
+        Ok(self.names(&query, "CommonPrefixes", "Prefix").await?.into_iter().map(|(name, _)| name).collect())
+    }
+
+    /// Names and sizes of all files below a folder, at any depth.
+    pub(crate) async fn files_below(&self, folder: &str) -> io::Result<Vec<(String, u64)>> {
+        self.names(&[("prefix", &format!("{}{folder}/", self.folder))], "Contents", "Key").await
     }
 
     /// Downloads a file, or the version that `query` names. After a break it continues, unless the line stays down.

@@ -110,11 +110,51 @@ impl Sftp {
     }
 
     pub(crate) async fn list(&self) -> io::Result<Vec<(String, u64)>> {
+        self.list_folders(&[String::new()]).await
+    }
+
+    /// Names and sizes of what is in these folders, which must exist. Their paths need no quoting.
+    pub(crate) async fn list_folders(&self, folders: &[String]) -> io::Result<Vec<(String, u64)>> {
         let file = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
-            [_, _, _, _, bytes, _, _, _, name] => Some((name.to_owned(), bytes.parse().ok()?)),
+            [_, _, _, _, bytes, _, _, _, path] => {
+                Some((path.rsplit('/').next()?.to_owned(), bytes.parse().ok()?))
+            }
             _ => None,
         };
-        Ok(self.run("ls -ln").await?.lines().filter_map(file).collect())
+        let commands = Vec::from_iter(folders.iter().map(|folder| format!("ls -ln {folder}")));
+        Ok(self.run(&commands.join("\n")).await?.lines().filter_map(file).collect())
+    }
+
+    /// The same for one folder, which is empty if it does not exist.
+    pub(crate) async fn list_folder(&self, folder: &str) -> io::Result<Vec<(String, u64)>> {
+        match self.list_folders(&[folder.to_owned()]).await {
+            Err(_) if !self.has(folder).await? => Ok(Vec::new()),
+            listed => listed,
+        }
+    }
+
+    /// Whether a path exists. `sftp` has one exit status for all errors, so the folders on its way are listed.
+    pub(crate) async fn has(&self, path: &str) -> io::Result<bool> {
+        let mut folder = String::new();
+        for part in path.split('/') {
+            if self.list_folders(std::slice::from_ref(&folder)).await?.iter().all(|(name, _)| name != part) {
+                return Ok(false);
+            }
+            folder += &format!("{part}/");
+        }
+        Ok(true)
+    }
+
+    /// Makes the folders that are missing, uploads a file as `part`, and renames that.
+    pub(crate) async fn put_file(
+        &self,
+        folders: &[&str],
+        from: &Path,
+        (part, path): (&str, &str),
+    ) -> io::Result<()> {
+        let folders: String = folders.iter().map(|folder| format!("-mkdir {folder}\n")).collect();
+        let from = quoted(&from.to_string_lossy());
+        self.run(&format!("{folders}put -f {from} {part}\nrename {part} {path}")).await.map(drop)
     }
 
     /// Uploads a file of this many bytes. A large one continues behind what an earlier attempt has left. Returns whether it did.

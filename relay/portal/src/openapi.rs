@@ -83,6 +83,7 @@ use crate::{bundle_pieces, fleet_bundles, openapi_payloads, router, view};
         reads::backup,
         reads::backups,
         reads::backup_targets,
+        reads::volume_backups,
         reads::alert_channels,
         reads::alert_rules,
         reads::workloads,

@@ -79,6 +79,8 @@ below_site! {
     backups "backups";
     /// Schedule and targets of backups.
     backup_targets "backups/targets";
+    /// Backups of volumes.
+    volume_backups "backups/volumes";
     /// The channels for alerts.
     alert_channels "alerts/channels";
     /// Rules and silences of alerts.

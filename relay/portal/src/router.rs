@@ -76,6 +76,7 @@ table! {
     get "/v1/sites/{site}/backup" => reads::backup, Admin(Operator, NotBrowser), OnSite;
     get "/v1/sites/{site}/backups" => reads::backups, Admin(Viewer, Any), Link;
     get "/v1/sites/{site}/backups/targets" => reads::backup_targets, Admin(Viewer, Any), Link;
+    get "/v1/sites/{site}/backups/volumes" => reads::volume_backups, Admin(Viewer, Any), Link;
     get "/v1/sites/{site}/alerts/channels" => reads::alert_channels, Admin(Viewer, Any), Link;
     get "/v1/sites/{site}/recovery" => reads::recovery, Admin(Viewer, Any), OnSite;
     get "/v1/sites/{site}/packages" => reads::packages, Admin(Viewer, Any), Link;

@@ -317,6 +317,10 @@ pub trait Site: Send + Sync + 'static {
     async fn backup_targets(&self) -> Answer<BackupTargetsView> {
         Err(unsupported("Cannot list backup targets"))
     }
+    /// The backups of volumes.
+    async fn volume_backups(&self) -> Answer<crate::view::VolumeBackupsView> {
+        Err(unsupported("Cannot list the backups of volumes"))
+    }
     /// How all clusters are reached, with everybody's grants. The handler removes what the caller may not see.
     async fn access(&self) -> Answer<crate::view::AccessView> {
         Err(unsupported("Cannot list the access to clusters"))

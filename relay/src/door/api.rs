@@ -313,6 +313,10 @@ impl Site for RelayDoor {
         ask(self.site()?, paths::backup_targets).await
     }
 
+    async fn volume_backups(&self) -> Answer<qb_portal::view::VolumeBackupsView> {
+        ask(self.site()?, paths::volume_backups).await
+    }
+
     async fn workloads(&self, cluster: &Name) -> Answer<WorkloadsView> {
         ask(self.site()?, |site| paths::workloads(site, cluster.as_str())).await
     }

@@ -24,6 +24,7 @@ mod script;
 mod serf;
 pub mod site;
 mod through;
+pub mod volumes;
 pub mod waits;
 mod writes;
 

@@ -123,6 +123,12 @@ enum Only {
         #[arg(long, value_name = "N,N", value_delimiter = ',', default_value = "10,60,100", value_parser = clap::value_parser!(u8).range(1..=200))]
         agents: Vec<u8>,
     },
+    /// Measures backups of a volume instead, beside restic alone
+    Volumes {
+        /// The size of the volume; several by commas
+        #[arg(long, value_name = "N,N", value_delimiter = ',', default_value = "1,10")]
+        gib: Vec<u64>,
+    },
     /// Measures what a large state costs instead: five agents, and nodes that are authorized and do not exist
     Growth {
         /// Nodes; several sizes by commas
@@ -169,6 +175,7 @@ fn main() -> ExitCode {
         (Some(Only::Release { rounds }), ..) => bench::release::run(rounds),
         (Some(Only::Relay { links, rounds }), ..) => bench::relay::run(links, rounds),
         (Some(Only::Waits { figures, rounds }), ..) => bench::waits::run(&figures, rounds),
+        (Some(Only::Volumes { gib }), ..) => bench::volumes::run(&gib),
         (Some(Only::Growth { nodes }), ..) => bench::growth::run(&nodes),
         (Some(Only::Rest { agents }), ..) => bench::rest::run(&agents),
         (Some(Only::Preflight { nodes, rounds, alone }), ..) => bench::preflight::run(&nodes, rounds, !alone),

@@ -55,6 +55,7 @@ mod unfit;
 mod unmanaged;
 mod up;
 mod versions;
+mod volumes;
 mod waves;
 #[path = "../story/mod.rs"]
 mod ways;

@@ -9,6 +9,7 @@ mod line;
 mod proxy;
 mod services;
 mod successors;
+mod volumes;
 
 use std::fs;
 use std::time::Duration;

@@ -142,6 +142,10 @@ impl Api {
     pub async fn backup_targets(&self) -> Result<BackupTargetsView, Error> {
         self.client.get(&paths::backup_targets(&self.site)).await
     }
+    /// The backups of volumes, and their repositories. Errors: see [`Api::site`].
+    pub async fn volume_backups(&self) -> Result<qb_portal::view::VolumeBackupsView, Error> {
+        self.client.get(&paths::volume_backups(&self.site)).await
+    }
 
     /// The channels for alerts.
     pub async fn alert_channels(&self) -> Result<Vec<ChannelView>, Error> {

@@ -96,9 +96,13 @@ impl Catalogue {
         Some(release)
     }
 
-    /// For a `qb` that sends no entry. That of 0.3 signs a node's bundle only with the runc of its own catalogue.
+    /// For a `qb` that sends no entry. That of 0.3 signs a node's bundle only with the runc of its own catalogue,
+    /// and knows no restic.
     #[must_use]
     pub fn for_qb_0_3(mut self) -> Self {
+        for release in &mut self.releases {
+            release.parts.remove("restic");
+        }
         for release in self.releases.iter_mut().filter(|release| release.minor() == 36) {
             release.parts.extend("1.4.3".parse().map(|runc| ("runc".to_owned(), runc)));
         }

@@ -41,6 +41,7 @@ fn every_release_has_all_files_of_a_bundle_for_every_machine() {
     let catalogue = catalogue();
     for release in catalogue.releases() {
         let mut wanted: BTreeSet<&str> = PROGRAMS.into();
+        wanted.insert("bin/restic");
         // kubeadm up to 1.30 asks the runtime by crictl; snapshots of etcd 3.6 are read by etcdutl.
         wanted.extend((release.minor() <= 30).then_some("bin/crictl"));
         wanted.extend(at_least(&release.parts["etcd"], "3.6.0").then_some("bin/etcdutl"));

@@ -19,7 +19,7 @@
 //! | `on_host.rs` | in the helper: its entry points; imports and releases images |
 //! | `plugins.rs` | in the helper: installs qb's CNI plugins beside those of add-ons |
 
-mod application;
+pub(crate) mod application;
 mod apply;
 pub(crate) mod objects;
 pub(crate) mod on_host;

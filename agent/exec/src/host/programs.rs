@@ -100,6 +100,8 @@ pub(crate) enum SystemProgram {
     Ufw,
     /// The client of an adopted node's containerd.
     Ctr,
+    /// Backs up volumes, if the bundle has none.
+    Restic,
 }
 
 impl SystemProgram {
@@ -135,6 +137,7 @@ impl SystemProgram {
             Self::FirewallOfflineCmd => ("firewall-offline-cmd", "firewalld"),
             Self::Ufw => ("ufw", "ufw"),
             Self::Ctr => ("ctr", "containerd"),
+            Self::Restic => ("restic", "restic"),
         }
     }
 }

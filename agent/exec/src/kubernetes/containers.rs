@@ -30,7 +30,12 @@ pub(crate) async fn running(host: &Host, name: &str) -> Result<BTreeSet<String>,
     let filter = format!(
         "labels.\"io.kubernetes.container.name\"=={name},{pod},labels.\"io.kubernetes.pod.namespace\"=={POD_NAMESPACE}"
     );
-    let named = host.programs.run(ctr(&["containers", "list", "-q", &filter])).await?;
+    running_with(host, &filter).await
+}
+
+/// Ids of the running containers that match a filter of containerd.
+pub(crate) async fn running_with(host: &Host, filter: &str) -> Result<BTreeSet<String>, StepError> {
+    let named = host.programs.run(ctr(&["containers", "list", "-q", filter])).await?;
     let named = named.success("ctr containers list", REMEDY)?;
     let tasks = host.programs.run(ctr(&["tasks", "list"])).await?.success("ctr tasks list", REMEDY)?;
     let (named, tasks) = (String::from_utf8_lossy(&named), String::from_utf8_lossy(&tasks));

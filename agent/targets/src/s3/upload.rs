@@ -82,6 +82,25 @@ impl S3 {
         }
     }
 
+    /// When the lock on a file that is stored now ends.
+    fn lock_end(&self) -> String {
+        let until = jiff::Timestamp::now() + jiff::SignedDuration::from_hours(24 * i64::from(self.lock_days));
+        format!("{until:.0}")
+    }
+
+    /// Stores a file of this many bytes in one request, with the target's lock.
+    pub(crate) async fn put_file(
+        &self,
+        name: &str,
+        (from, bytes): (&Path, u64),
+        pace: Pace,
+    ) -> io::Result<()> {
+        let until = self.lock_end();
+        let lock = [("x-amz-object-lock-mode", MODE), ("x-amz-object-lock-retain-until-date", &until)];
+        let lock = if self.lock_days > 0 { &lock[..] } else { &[] };
+        self.send_part(name, &Part::read(from, 0..bytes).await?, &[], lock, pace).await.map(drop)
+    }
+
     async fn upload(
         &self,
         copy: &StoredCopy,
@@ -89,8 +108,7 @@ impl S3 {
         may_continue: bool,
         pace: Pace,
     ) -> io::Result<Uploaded> {
-        let until = jiff::Timestamp::now() + jiff::SignedDuration::from_hours(24 * i64::from(self.lock_days));
-        let (name, until) = (copy.name(), format!("{until:.0}"));
+        let (name, until) = (copy.name(), self.lock_end());
         let lock = [("x-amz-object-lock-mode", MODE), ("x-amz-object-lock-retain-until-date", &until)];
         let lock = if self.lock_days > 0 { &lock[..] } else { &[] };
         if copy.bytes > pace.part_bytes {

@@ -41,6 +41,7 @@ mod sso;
 mod time;
 mod tokens;
 mod upgrades;
+mod volumes;
 mod wrappers;
 
 use super::registry::prelude::*;
@@ -51,7 +52,7 @@ pub use upgrades::{SAME_VERSION, SAME_VERSION_LEVEL};
 // The documentation lists the orders in this sequence.
 register! {
     nodes, labels, ntp, shell, tokens, clusters, adoption, upgrades, rotation, addons, options, groups, registries, grants, maintenance, drain, fencing, healing, etcd, alerts,
-    channels, backups, admins, sso, review, policy, portal, publishers, relays, fleet, intents, proposals, time, recovery,
+    channels, backups, volumes, admins, sso, review, policy, portal, publishers, relays, fleet, intents, proposals, time, recovery,
     compaction, wrappers,
 }
 
@@ -106,6 +107,10 @@ pub enum Standing {
     EtcdHealing(bool),
     /// A machine is off. From feature level 4 on.
     DeclaredOff(DeclaredOff),
+    /// How a cluster's volumes are backed up.
+    VolumeBackups(VolumeBackups),
+    /// The latest restore of volumes on a node.
+    VolumeRestore(VolumeRestore),
 }
 
 impl Standing {
@@ -124,6 +129,10 @@ impl Standing {
             Self::Group(group) => Scope::cluster(&group.cluster),
             Self::EtcdReplacement(member) => {
                 Scope { until: Some(since.plus(HOUR_MS)), ..Scope::cluster(&member.cluster) }
+            }
+            Self::VolumeBackups(policy) => Scope::cluster(&policy.cluster),
+            Self::VolumeRestore(order) => {
+                Scope { until: Some(since.plus(7 * 24 * HOUR_MS)), ..Scope::cluster(&order.cluster) }
             }
             Self::EtcdHealing(_) => Scope::SITE,
             Self::Thresholds(..) | Self::Channel(_) | Self::ChannelTest(_) => Scope::SITE,

@@ -109,6 +109,7 @@ fn no_order_replaces_an_object_that_changed_after_its_anchor() {
         pair("alert.acknowledge", &json!({}), json!({"since_ms": 6})),
         pair("alert.channel.set", &json!({}), json!({"after_minutes": 6})),
         pair("backup.target.set", &json!({}), json!({"lock_days": 0})),
+        pair("backup.volumes", &blue, json!({"enabled": false})),
         pair("alert.silence", &end, json!({"reason": "another"})),
         pair("node.maintain", &end, json!({"task": "reboot"})),
         pair("cluster.addon.set", &blue, json!({"manifest": ["kind: List"]})),
@@ -120,8 +121,14 @@ fn no_order_replaces_an_object_that_changed_after_its_anchor() {
         [policy(|new| new.anchor_max_age_ms = 30 * HOUR), policy(|new| new.browser_actions.clear())],
     ];
     // These have no value that could be lost.
-    let exempt =
-        ["alert.channel.test", "backup.delete", "cluster.etcd.replace", "key.review", "node.declare.off"];
+    let exempt = [
+        "alert.channel.test",
+        "backup.delete",
+        "backup.volumes.restore",
+        "cluster.etcd.replace",
+        "key.review",
+        "node.declare.off",
+    ];
     let (mut site, mut wrong) = (at_level(4), Vec::new());
     for action in
         descriptions().iter().filter(|order| !order.class.wrapper).map(|order| example(order.class.name))

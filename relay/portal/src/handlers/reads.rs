@@ -136,6 +136,13 @@ pub(crate) async fn backup_targets(context: RequestContext) -> JsonAnswer<Backup
     context.site.backup_targets().await.map(Json)
 }
 
+/// Show the backups of volumes, and the repositories that hold them.
+#[utoipa::path(get, path = "/v1/sites/{site}/backups/volumes", tag = "cluster",
+    responses((status = 200, body = crate::view::VolumeBackupsView)))]
+pub(crate) async fn volume_backups(context: RequestContext) -> JsonAnswer<crate::view::VolumeBackupsView> {
+    context.site.volume_backups().await.map(Json)
+}
+
 /// Show a node's load, memory and disk use in the last hour, one sample for each 15 seconds.
 #[utoipa::path(get, path = "/v1/sites/{site}/nodes/{node}/history", tag = "node",
     params(("node" = String, Path, description = "The node's name or key, or a unique prefix of either."),

@@ -30,6 +30,7 @@ pub(crate) mod schemas;
 mod site;
 mod standing;
 mod token;
+mod volumes;
 
 pub use access::{AccessView, CertificateRequest, CertificateView, ClusterAccessView};
 pub use account::{
@@ -82,3 +83,6 @@ pub use standing::{
     SilenceView, TargetView,
 };
 pub use token::TokenView;
+pub use volumes::{
+    NodeVolumesView, RepositoryView, VolumeBackupsView, VolumeCopyView, VolumeRestoreView, VolumeView,
+};

@@ -86,7 +86,7 @@ fn cluster(ctx: &Ctx, args: &AdoptArgs, etcdutl: Option<PathBuf>) -> Result<(Str
     }
     let taken = ctx.out.clock().moment(backup.taken);
     let text = format!(
-        "Cluster {} can be restored as of {taken}, with {} keys, without the contents of volumes.",
+        "Cluster {} can be restored as of {taken}, with {} keys. `qb backup volumes drill` tests its volumes.",
         backup.cluster,
         count(keys)
     );

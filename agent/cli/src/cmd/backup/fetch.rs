@@ -77,7 +77,7 @@ fn usual_region(address: &str, region: Option<String>) -> String {
 }
 
 /// The target at a place, and what makes an error of a failure to read it.
-fn connect(place: &PlaceArgs) -> Result<(Store, impl Fn(std::io::Error) -> CliError), CliError> {
+pub(super) fn connect(place: &PlaceArgs) -> Result<(Store, impl Fn(std::io::Error) -> CliError), CliError> {
     let (mut target, (secret, region)) = (target("target".parse()?, place)?, secret::for_fetch(place)?);
     target.region = place.region.clone().unwrap_or_else(|| usual_region(&target.url, region));
     let store = open(&target, &secret)?;

@@ -62,10 +62,10 @@ pub(super) async fn run(session: &Session<'_>, cluster: Option<&Name>) -> Result
             "No machine keeps a copy of a backup: control plane nodes take one a day.  Next: qb cluster backup NAME"
         }
         (_, true) => {
-            "Backups hold objects and secrets, not the contents of volumes. No off-site target is configured: qb backup target add --help"
+            "These backups hold objects and secrets; `qb backup volumes list` shows those of volumes. No off-site target is configured: qb backup target add --help"
         }
         _ => {
-            "Backups hold objects and secrets, not the contents of volumes. Older ones: qb backup target list"
+            "These backups hold objects and secrets; `qb backup volumes list` shows those of volumes. Older ones: qb backup target list"
         }
     };
     let text = if table.is_empty() { String::new() } else { session.ctx.out.render(&table) };

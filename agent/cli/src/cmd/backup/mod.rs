@@ -11,6 +11,7 @@ mod save;
 mod secret;
 pub(super) mod show;
 pub(super) mod target;
+pub(super) mod volumes;
 
 use std::path::PathBuf;
 
@@ -82,14 +83,17 @@ pub enum BackupCommand {
   sudo qb backup adopt prod.backup --with spare --quiet
 
 For a cluster whose control plane nodes are all lost. The next cluster of the same name that is created
-on this machine gets the backup's objects, Secrets and certificate authorities. The contents of volumes are
-not part of it. `qb key from-paper` makes a recovery key from its words.")]
+on this machine gets the backup's objects, Secrets and certificate authorities. `qb backup volumes restore`
+then brings back its volumes. `qb key from-paper` makes a recovery key from its words.")]
     Adopt(AdoptArgs),
     /// Show or change how often backups are taken, and how many of them targets keep
     Schedule(ScheduleArgs),
     /// Copy backups to places outside the site: S3, a folder over SSH, a mounted share
     #[command(subcommand)]
     Target(TargetCommand),
+    /// Back up and restore the contents of local volumes
+    #[command(subcommand)]
+    Volumes(volumes::VolumesCommand),
     /// List the backups at a target, or download one; needs no running site
     #[command(after_help = "Examples:
   qb backup fetch /mnt/nas/qb
@@ -138,7 +142,7 @@ impl BackupCommand {
             Self::Schedule(_)
                 | Self::Delete { .. }
                 | Self::Target(TargetCommand::Add(_) | TargetCommand::Remove { .. })
-        )
+        ) || matches!(self, Self::Volumes(verb) if verb.changes())
     }
 
     /// What a verb asks for that works for one site and for many.
@@ -182,6 +186,7 @@ pub async fn run(ctx: &Ctx, verb: BackupCommand) -> Result<(), CliError> {
             fetch::run(ctx, &place, backup.as_deref(), (cluster.as_ref(), version_id.as_deref())).await
         }
         BackupCommand::Drill { backup, etcdutl } => drill::run(ctx, &backup, etcdutl),
+        BackupCommand::Volumes(verb) => Box::pin(volumes::run(ctx, verb)).await,
         other => work::run(ctx, other.request()?).await,
     }
 }

@@ -39,5 +39,9 @@ pub(in crate::cmd) async fn run(
         _ => (format!("the control plane nodes of {name} back up its data"), Goal::BackedUp(view.digest)),
     };
     session.print_accepted(&view, &what);
-    follow(session, &view, name, goal).await
+    follow(session, &view, name, goal).await?;
+    if matches!(change.action, Action::ClusterBackup { .. }) && !is_adopted && !session.ctx.globals.no_wait {
+        crate::cmd::backup::volumes::await_requested(session, name, view.digest).await?;
+    }
+    Ok(())
 }

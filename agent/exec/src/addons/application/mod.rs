@@ -80,4 +80,4 @@ impl Exec {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -232,6 +232,7 @@ pub(crate) async fn run_work(host: &Host, work: &Work) -> Result<Outcome, StepEr
             let waiting = crate::lifecycle::address_change::on_host::round(host, addresses).await?;
             Ok(waiting.map_or(Outcome::Done, Outcome::AddressChange))
         }
+        Work::Volumes(job) => crate::volumes::on_host(host, job).await.map(Outcome::Volumes),
         Work::Logs => guard::logs::of_services(host).await.map(Outcome::Logs),
         Work::PlanAddonRemoval(addon) => {
             crate::addons::on_host::plan_removal(host, addon).await.map(Outcome::Plan)

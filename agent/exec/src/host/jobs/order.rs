@@ -52,11 +52,15 @@ pub(crate) enum Lane {
     Settings,
     /// Lists of the pending updates of the machine.
     Updates,
+    /// Backups and restores of volumes, which may take days.
+    Volumes,
+    /// The claims of restored volumes.
+    Claims,
 }
 
 impl Lane {
     /// All lanes, in the order of their numbers.
-    pub(crate) const ALL: [Self; 13] = [
+    pub(crate) const ALL: [Self; 15] = [
         Self::Order,
         Self::Removal,
         Self::Peers,
@@ -70,6 +74,8 @@ impl Lane {
         Self::Question,
         Self::Settings,
         Self::Updates,
+        Self::Volumes,
+        Self::Claims,
     ];
 
     /// Whether its jobs run so often that they must write neither to a disk nor to the journal.
@@ -92,6 +98,8 @@ impl Lane {
             Self::Question => "question",
             Self::Settings => "settings",
             Self::Updates => "updates",
+            Self::Volumes => "volumes",
+            Self::Claims => "claims",
         }
     }
 
@@ -212,6 +220,8 @@ pub(crate) enum Outcome {
     Answered(qb_model::question::Reply),
     /// What was observed after a setting was applied.
     Observed(String),
+    /// The result of a job about volumes.
+    Volumes(crate::volumes::job::Report),
     /// The system's pending updates.
     Pending(qb_model::board::SystemUpdates),
     /// The system's updates were downloaded or installed.
@@ -347,6 +357,8 @@ pub(crate) enum Work {
     Defragment,
     /// Take a backup of the store.
     Backup(BackupJob),
+    /// Back up or restore volumes.
+    Volumes(Box<crate::volumes::job::Job>),
     /// Check whether this node's etcd member can be replaced, and take a backup of another one.
     PrepareReplacement(crate::etcd::replace::Job),
     /// Check whether the data of this node's etcd member is damaged.

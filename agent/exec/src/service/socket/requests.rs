@@ -357,6 +357,15 @@ requests! {
     /// On a control plane node: the lines of a plan about the APIs in use that this version of Kubernetes lacks.
     PlanRemovedApis(cluster: Name, target: Version) -> Plan(Vec<String>), pub fn plan_removed_apis, ANSWER_LIMIT
         => exec.plan_removed_apis(&cluster, target).await.map_err(failed)?;
+    /// The password of this node's repository for volumes, sealed to the people who can open the site's backups.
+    VolumePassword(request: crate::VolumeRequest) -> VolumePassword(Vec<u8>), pub fn volume_password, SILENCE
+        => call.verify(move |exec| exec.seal_volume_password(&request)).await?;
+    /// Backs up or restores volumes.
+    Volumes(request: crate::VolumeRequest, work: crate::VolumeWork) -> Volumes(crate::VolumeReport), pub fn volumes, SILENCE
+        => call.execute(
+            move |exec| exec.verify_volume_work(request, work),
+            |job, _, stop| exec.run_volume_job(job, stop),
+        ).await?;
 }
 
 #[cfg(test)]

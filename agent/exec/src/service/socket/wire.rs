@@ -178,6 +178,10 @@ pub(crate) enum Response {
     MemberAddress(Option<std::net::IpAddr>),
     /// The executor's signature of that address.
     AddressProof(crate::AddressProof),
+    /// The sealed password of this node's repository.
+    VolumePassword(Vec<u8>),
+    /// The result of a job about volumes.
+    Volumes(crate::VolumeReport),
 }
 
 /// What an executor reports about itself.

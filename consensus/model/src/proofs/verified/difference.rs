@@ -126,7 +126,9 @@ fn of_field(Difference { field, old, new }: &Difference) -> Vec<String> {
 fn readable(field: &str, text: &str) -> String {
     match text.parse::<u64>() {
         Ok(ms) if ["until_ms", "since_ms", "taken_ms"].contains(&field) => utc(Millis(ms)),
-        Ok(seconds) if field.ends_with("_s") => duration_text(Duration::from_secs(seconds), Unit::DAY),
+        Ok(seconds) if field.ends_with("_s") && !field.ends_with("_per_s") => {
+            duration_text(Duration::from_secs(seconds), Unit::DAY)
+        }
         _ if text.is_empty() => "\"\"".to_owned(),
         _ => text.to_owned(),
     }

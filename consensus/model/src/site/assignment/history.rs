@@ -62,6 +62,8 @@ impl<'a> Owner<'a> {
             Action::HealSet(_) | Action::DrainSet(_) | Action::ShellSet(_) => Some(Self::Machine),
             Action::HealEtcd { .. } => Some(Self::Machine),
             Action::ClusterEtcdReplace(member) => Some(Self::Cluster(&member.cluster)),
+            Action::BackupVolumes(policy) => Some(Self::Cluster(&policy.cluster)),
+            Action::BackupVolumesRestore(order) => Some(Self::Cluster(&order.cluster)),
             other => Standing::of(other)?.1?.scope(Millis(0)).node.map(|_| Self::Machine),
         }
     }

@@ -1,10 +1,11 @@
 //! Reads the standing orders of each kind. `held.rs` says what becomes of those that a compromised key signed.
 
 use super::SiteState;
-use crate::basics::ids::{Digest, Millis, Name};
+use crate::basics::ids::{Digest, Millis, Name, NodeId};
 use crate::orders::action::{
     Action, Channel, ClusterOptions, DrainChoices, DrainKind, DrainOptions, HealingPolicy, Maintenance,
-    MaintenancePolicy, RoleGrant, Schedule, Silence, Standing, Target, Thresholds,
+    MaintenancePolicy, RoleGrant, Schedule, Silence, Standing, Target, Thresholds, VolumeBackups,
+    VolumeRestore,
 };
 use crate::orders::fields::{self, ObjectId};
 use crate::site::assignment::{Assignment, Citation};
@@ -160,6 +161,17 @@ impl SiteState {
         let all =
             select!(self.trusted(), Standing::DeletedBackup(cluster, taken) => (cluster.clone(), *taken));
         all.map(|(backup, _)| backup).collect()
+    }
+
+    /// How a cluster's volumes are backed up; none if they are not.
+    pub fn volume_backups(&self, cluster: &Name) -> Option<(&VolumeBackups, Citation)> {
+        select!(self.in_force(), Standing::VolumeBackups(it) if it.enabled && it.cluster == *cluster => it)
+            .next()
+    }
+
+    /// The latest restore of volumes that was ordered for a node in the last week.
+    pub fn volume_restore(&self, node: &NodeId) -> Option<(&VolumeRestore, Citation)> {
+        select!(self.in_force(), Standing::VolumeRestore(it) if it.node == *node => it).next()
     }
 
     /// The targets for backups, by name.

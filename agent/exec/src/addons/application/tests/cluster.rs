@@ -31,7 +31,7 @@ use crate::service::progress::StepError;
 /// Where `.ci/setup apiserver` puts Kubernetes, etcd and Helm 3.
 pub(super) const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/apiserver/bin");
 
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     servers: Vec<Child>,
     host: Host,
     temp: tempfile::TempDir,
@@ -66,28 +66,32 @@ pub(super) async fn eventually<T, E: std::fmt::Debug>(look: impl AsyncFn() -> Re
     }
 }
 
+/// A control plane node whose files are in this folder.
+fn host(folder: &Path) -> Host {
+    let (dir, root, status) = (folder.join("cluster"), folder.join("root"), StatusFile::default);
+    let redactor = Arc::new(Redactor::new([]));
+    let programs = HostPrograms {
+        root: root.clone(),
+        bin: PROGRAMS.into(),
+        cwd: dir.clone(),
+        redactor,
+        status: status(),
+    };
+    Host {
+        cluster: "c1".parse().unwrap(),
+        dir: Dir::create(&dir).unwrap(),
+        root: Dir::create(&root).unwrap(),
+        programs: Box::new(programs),
+        units: Box::<NotedUnits>::default(),
+        status: status(),
+    }
+}
+
 impl Cluster {
-    pub(super) async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         assert!(Path::new(PROGRAMS).exists(), "kube-apiserver is missing: `.ci/setup apiserver` installs it");
         let temp = tempfile::tempdir().unwrap();
-        let (dir, root, status) =
-            (temp.path().join("cluster"), temp.path().join("root"), StatusFile::default);
-        let redactor = Arc::new(Redactor::new([]));
-        let programs = HostPrograms {
-            root: root.clone(),
-            bin: PROGRAMS.into(),
-            cwd: dir.clone(),
-            redactor,
-            status: status(),
-        };
-        let host = Host {
-            cluster: "c1".parse().unwrap(),
-            dir: Dir::create(&dir).unwrap(),
-            root: Dir::create(&root).unwrap(),
-            programs: Box::new(programs),
-            units: Box::<NotedUnits>::default(),
-            status: status(),
-        };
+        let (host, root) = (host(temp.path()), temp.path().join("root"));
         let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
         let [api, etcd, peer] = listeners.map(|listener| listener.local_addr().unwrap().port());
         let config = json!({
@@ -123,6 +127,19 @@ impl Cluster {
         ));
     }
 
+    /// Starts the controllers that bind and protect claims.
+    pub(crate) fn start_volume_controllers(&mut self) {
+        self.spawn(&format!(
+            "kube-controller-manager --kubeconfig=root/{ADMIN} --secure-port=0 --leader-elect=false \
+             --controllers=persistentvolume-binder,pv-protection,pvc-protection --pvclaimbinder-sync-period=1s"
+        ));
+    }
+
+    /// Another handle of its control plane node.
+    pub(crate) fn another_host(&self) -> Host {
+        host(self.temp.path())
+    }
+
     fn command(&self, line: &str) -> Command {
         let (mut words, home) = (line.split(' '), self.temp.path());
         let mut command = Command::new(Path::new(PROGRAMS).join(words.next().unwrap()));
@@ -136,7 +153,7 @@ impl Cluster {
         self.servers.push(self.command(line).stdout(Stdio::null()).stderr(log).spawn().unwrap());
     }
 
-    pub(super) fn try_run(&self, line: &str, input: &str) -> Result<String, String> {
+    pub(crate) fn try_run(&self, line: &str, input: &str) -> Result<String, String> {
         let piped = Stdio::piped;
         let mut child = self.command(line).stdin(piped()).stdout(piped()).stderr(piped()).spawn().unwrap();
         child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
@@ -145,7 +162,7 @@ impl Cluster {
         if output.status.success() { Ok(out) } else { Err(format!("{line}: {error}")) }
     }
 
-    pub(super) fn get(&self, what: &str) -> Value {
+    pub(crate) fn get(&self, what: &str) -> Value {
         serde_json::from_str(&self.try_run(&format!("kubectl get {what} -o json"), "").unwrap()).unwrap()
     }
 

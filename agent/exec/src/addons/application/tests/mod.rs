@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod chart;
-mod cluster;
+pub(crate) mod cluster;
 mod generated;
 mod judge;
 

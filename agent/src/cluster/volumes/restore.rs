@@ -1,0 +1,182 @@
+//! Restores volumes on this node, and has a control plane node give them their claims. An order is carried out once: one
+//! that failed must not switch a database to old data days later.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use qb_exec::{Places, RestoredClaim, VolumeWork};
+use qb_model::NodeId;
+use qb_model::action::{Holder, VolumeRestore};
+use qb_model::assignment::Citation;
+use qb_model::limits::HOUR_MS;
+use qb_portal::view::VolumeRestoreView;
+use qb_targets::restic::Server;
+
+use super::{Volumes, explain};
+use crate::cluster::tunnel;
+use crate::context::events;
+use crate::context::text::clean_line;
+use crate::messages::kind;
+
+/// Deadline for a control plane node to bind one claim.
+const BIND_DEADLINE: Duration = Duration::from_secs(115);
+/// How long that node waits for its own state to show the order.
+const CATCH_UP: Duration = Duration::from_secs(5);
+
+impl Volumes {
+    /// Whether this node has finished with the order.
+    pub(super) fn has_ended(&self, cites: &Citation) -> bool {
+        self.record
+            .lock()
+            .view
+            .restore
+            .as_ref()
+            .is_some_and(|it| it.is_done && it.intent == cites.digest.to_string())
+    }
+
+    /// Carries an order out, or goes on with it after a restart.
+    pub(super) async fn restore(self: &Arc<Self>, order: &VolumeRestore, cites: &Citation) {
+        let mut view = VolumeRestoreView { intent: cites.digest.to_string(), ..VolumeRestoreView::default() };
+        let result = self.try_restore(order, cites, &mut view).await;
+        view.errors.extend(result.err());
+        for text in view.lines.iter_mut().chain(&mut view.errors) {
+            *text = clean_line(text);
+        }
+        let text = match view.errors.first() {
+            Some(why) => format!("cannot restore all volumes: {why}"),
+            None => "volumes were restored".to_owned(),
+        };
+        let stored = self.update(|record| {
+            record.view.restore = Some(VolumeRestoreView { is_done: true, ..view });
+            record.orders.clear();
+        });
+        if let Err(why) = stored.await {
+            tracing::warn!("cannot record the restore of volumes: {why}");
+        }
+        self.node.events.publish(events::now(), "node", self.node.facts().host.as_str(), text);
+    }
+
+    async fn try_restore(
+        self: &Arc<Self>,
+        order: &VolumeRestore,
+        cites: &Citation,
+        view: &mut VolumeRestoreView,
+    ) -> Result<(), String> {
+        let (exec, request) = self.request(cites, &order.node)?;
+        let has_begun = self.record.lock().view.restore.as_ref().is_some_and(|it| it.intent == view.intent);
+        if !has_begun && self.node.site_now().since(request.intent.at) > HOUR_MS {
+            return Err(
+                "the order has lapsed, since the node did not begin within an hour: sign it again".to_owned()
+            );
+        }
+        self.update(|record| record.view.restore = Some(view.clone())).await?;
+        let (name, password) = if order.repository.is_empty() {
+            (self.own_repository(exec, &request, &order.cluster).await?.0.as_str().to_owned(), None)
+        } else {
+            let holder = Holder { node: order.node, sealed: order.password.clone() };
+            let opened = qb_backup::open_secret(
+                self.node.enrolment.site,
+                &order.repository,
+                &holder,
+                &self.node.identity.seed,
+            );
+            let opened = opened.ok_or("the order's password is not sealed to this machine")?;
+            (order.repository.clone(), Some(opened.to_string()))
+        };
+        let (mut all, mut repositories) = (Vec::new(), Vec::new());
+        let (_, places, mut unused) = self.survey().await;
+        for place in places {
+            match self.reach(&place, &name, |it| async move { it.exists().await }).await {
+                Ok((repository, true)) => {
+                    let state = self.node.site();
+                    let (name, kib_per_s) = (place.name(&state), place.limit(&state, 0));
+                    all.push(qb_exec::Place { name, kib_per_s, ..qb_exec::Place::default() });
+                    repositories.push(repository);
+                }
+                Ok(_) => {}
+                Err(why) => unused.push(why),
+            }
+        }
+        view.lines.extend(unused.into_iter().map(|why| format!("This place was not used: {why}")));
+        if all.is_empty() {
+            return Err(format!(
+                "no target and no machine has the repository {name}; `qb backup volumes list` shows those that exist"
+            ));
+        }
+        let server =
+            Server::start(repositories).await.map_err(|e| format!("cannot serve the repositories: {e}"))?;
+        let names = Vec::from_iter(all.iter().map(|place| place.name.clone()));
+        let work =
+            VolumeWork::Restore(Places { port: server.port, token: server.token.clone(), all }, password);
+        let report = exec.volumes(request, work).await.map_err(|e| explain(&e))?;
+        view.lines.extend(report.lines);
+        view.errors = report.problems;
+        if !view.errors.is_empty() {
+            view.errors.extend(
+                names
+                    .iter()
+                    .enumerate()
+                    .filter_map(|(at, name)| Some(format!("{name}: {}", server.error(at)?))),
+            );
+            // A database with one of its two volumes from the past would be damaged.
+            return Err("no claim was created or changed, since some data could not be restored".to_owned());
+        }
+        for claim in report.restored {
+            match self.ask_to_bind(order, (*cites, claim.clone())).await {
+                Ok(lines) => view.lines.extend(lines),
+                Err(why) => view
+                    .errors
+                    .push(format!("the data of {} is on the node, but has no claim: {why}", claim.name)),
+            }
+        }
+        Ok(())
+    }
+
+    async fn ask_to_bind(
+        &self,
+        order: &VolumeRestore,
+        asked: (Citation, RestoredClaim),
+    ) -> Result<Vec<String>, String> {
+        let (me, connected, mut failure) = (self.node.id(), self.node.connected(), None);
+        let mut control_plane = tunnel::ends(&self.node.site(), &order.cluster, me);
+        control_plane.sort_by_key(|other| *other != me && !connected.contains(other));
+        for other in control_plane {
+            let bound = match other == me {
+                true => self.bind(me, asked.clone()).await,
+                false => self
+                    .node
+                    .request(other, kind::BIND_CLAIM, &asked, BIND_DEADLINE)
+                    .await
+                    .map_err(|e| e.to_string()),
+            };
+            match bound {
+                Ok(lines) => return Ok(lines),
+                Err(why) => failure = failure.or(Some(why)),
+            }
+        }
+        Err(failure.unwrap_or_else(|| "no control plane node is ready".to_owned()))
+    }
+
+    /// On a control plane node: gives a folder that another node has restored its claim. Returns what was observed.
+    ///
+    /// # Errors
+    /// That is not the node's current order, or Kubernetes refuses.
+    pub async fn bind(
+        &self,
+        from: NodeId,
+        (cites, claim): (Citation, RestoredClaim),
+    ) -> Result<Vec<String>, String> {
+        if !self
+            .node
+            .wait_state(CATCH_UP, |state| state.volume_restore(&from).is_some_and(|(_, it)| it == cites))
+            .await
+        {
+            return Err("the site has no such order for this node".to_owned());
+        }
+        let (exec, request) = self.request(&cites, &from)?;
+        exec.volumes(request, VolumeWork::Bind(claim))
+            .await
+            .map(|report| report.lines)
+            .map_err(|e| explain(&e))
+    }
+}

@@ -1,0 +1,93 @@
+//! Backups of the contents of volumes.
+
+use qb_model::Millis;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// The backups of a site's volumes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct VolumeBackupsView {
+    /// Version of this document: 1.
+    pub v: u8,
+    /// The clusters whose volumes are backed up.
+    pub enabled: Vec<String>,
+    /// Their nodes, and those that restore volumes.
+    pub nodes: Vec<NodeVolumesView>,
+    /// The repositories at targets and on machines, also those of lost machines and of other sites.
+    pub repositories: Vec<RepositoryView>,
+    /// The targets and machines that could not be asked, each with the reason.
+    pub unknown: Vec<String>,
+}
+
+/// What a node reports about its volumes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct NodeVolumesView {
+    /// The node's name.
+    pub host: String,
+    /// Its cluster.
+    pub cluster: String,
+    /// When its last finished backup began.
+    #[schema(value_type = Option<u64>)]
+    pub taken: Option<Millis>,
+    /// The digests of the `backup.volumes` and the `cluster.backup` that were the newest then.
+    pub follows: Vec<String>,
+    /// When the backup began that runs now.
+    #[schema(value_type = Option<u64>)]
+    pub running_since: Option<Millis>,
+    /// Its volumes. One control plane node also lists those that no node can back up.
+    pub volumes: Vec<VolumeView>,
+    /// What failed that is not about one volume.
+    pub problems: Vec<String>,
+    /// Its latest restore.
+    pub restore: Option<VolumeRestoreView>,
+}
+
+/// The backups of one volume.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct VolumeView {
+    /// `NAMESPACE/NAME` of its claim.
+    pub claim: String,
+    /// Its newest backup at each place.
+    pub copies: Vec<VolumeCopyView>,
+    /// Why its last backup did not reach every place.
+    pub problem: Option<String>,
+}
+
+/// A volume's newest backup at one place.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct VolumeCopyView {
+    /// `target NAME` or `node NAME`.
+    pub place: String,
+    /// When it was taken.
+    #[schema(value_type = u64)]
+    pub taken: Millis,
+}
+
+/// A restore of volumes on a node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct VolumeRestoreView {
+    /// The digest of the intent that ordered it.
+    pub intent: String,
+    /// Whether it has ended.
+    pub is_done: bool,
+    /// What was restored, and what was left out.
+    pub lines: Vec<String>,
+    /// What failed.
+    pub errors: Vec<String>,
+}
+
+/// The restic repository of one node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RepositoryView {
+    /// The name of its folder.
+    pub name: String,
+    /// The node that wrote it; empty if its password file is missing.
+    pub host: String,
+    /// That node's cluster.
+    pub cluster: String,
+    /// Where it is: `target NAME` or `node NAME`.
+    pub places: Vec<String>,
+    /// Its password, sealed to the keys that open the site's backups, in base64. Places may have different versions.
+    pub sealed_passwords: Vec<String>,
+}
