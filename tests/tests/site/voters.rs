@@ -101,10 +101,11 @@ impl Shop {
         Ok(self.site.agents.iter().try_for_each(|agent| fs::write(agent.state.join("voters"), &bytes))?)
     }
 
-    /// Waits until a door says why the voters sign no checkpoint.
-    fn cannot_prove(&mut self, door: &str, words: &str) -> Result<()> {
-        eventually(GROWN, &format!("{door} says why it has no proof"), || {
-            let why = self.get::<Attestation>(door, "/attestation")?.why.unwrap_or_default();
+    /// Waits until the leader says why the voters sign no checkpoint.
+    fn cannot_prove(&mut self, words: &str) -> Result<()> {
+        eventually(GROWN, "the leader says why it has no proof", || {
+            let leader = self.site.wait_for_leader()?;
+            let why = self.get::<Attestation>(&leader, "/attestation")?.why.unwrap_or_default();
             ensure!(why.contains(words), "{why}");
             Ok(())
         })
@@ -180,7 +181,7 @@ fn an_upgrade_shortens_the_full_chain_of_the_previous_release() -> Result<()> {
         let turns = [vec![&a, &b, &c], vec![&b, &c]];
         shop.rewrite_history(&proof, &Vec::from_iter(turns.iter().cycle().take(VOTER_LINKS).cloned()))?;
         shop.site.start()?;
-        shop.cannot_prove("node-1", "512 at most")?;
+        shop.cannot_prove("512 at most")?;
 
         shop.site.stop()?;
         shop.site.agents.iter_mut().for_each(|agent| agent.program.clone_from(&ours.agent));
@@ -232,7 +233,7 @@ fn a_former_voter_shortens_a_full_chain_while_a_spare_is_on_the_shelf() -> Resul
         shop.rewrite_history(&proof, &sets)?;
 
         voters.iter().chain([&former]).try_for_each(|name| shop.site.start_one(name))?;
-        shop.cannot_prove(&voters[0], &format!("{late} does not answer"))?;
+        shop.cannot_prove(&format!("{late} does not answer"))?;
         shop.takes_orders(&former, "online=yes")?;
         shop.site.start_one(&late)?;
         let links = shop.proved(&voters[0], "node-1")?.0.voters.len();
@@ -255,7 +256,7 @@ fn a_recovery_replaces_a_long_chain_whose_last_voters_are_gone() -> Result<()> {
         let keys = Vec::from_iter((0..450).map(key));
         shop.rewrite_history(&proof, &Vec::from_iter(keys.iter().map(|key| vec![key])))?;
         shop.site.start()?;
-        shop.cannot_prove("node-1", "the previous ones have not signed")?;
+        shop.cannot_prove("the previous ones have not signed")?;
         shop.alert_is("voter-history-nearly-full", true)?;
         ensure!(shell(&shop.site, "qb site verify").is_err());
 

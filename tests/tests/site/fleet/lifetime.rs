@@ -64,7 +64,7 @@ fn another_publisher_signs_the_stored_bundle_and_a_machine_joins_without_the_fou
         fleet.shell(
             r#"export QB_SITE=lyon
             qb bundle build --driver rehearsal --version 1.0.0 -o built.qbb >old-id
-            qb cluster create prod --bundle built.qbb -y; qb cluster attach prod node-1 -y
+            qb bundle push built.qbb; qb cluster create prod --bundle="$(cat old-id)" -y; qb cluster attach prod node-1 -y
             qb key export-public lyon-publisher >old-key; rm built.qbb keys/lyon-publisher.key
 
             # The steps are those that the warning prints.
