@@ -13,7 +13,7 @@ use super::Fleet;
 use super::history::{comes_back, with_dark_site};
 
 /// `at NAME` runs `qb` on that computer, and `new NAME KEY` sets one up with a key of the laptop.
-const COMPUTERS: &str = r#"at() { c=$1; shift; qb --config $c/config.toml "$@"; }
+const COMPUTERS: &str = r#"at() { computer=$1; shift; qb --config $computer/config.toml "$@"; }
     new() { at $1 fleet use --relay "$RELAY" --key keys/$2.key -- "$(cat id)"; }"#;
 
 impl Fleet {

@@ -402,7 +402,7 @@ fn a_log_that_release_0_3_filled_takes_rotations_and_is_compacted() {
     site.must("olga", Action::SsoSet { provider: provider(), keys: vec![example::key(SIGNING)] }, &[OLGA]);
     let sets = [2, 30].map(|first| new_keys((first..first + 24).map(example::key).collect()));
     let report = |site: &mut Site, level| {
-        FETCHERS.iter().for_each(|seed| site.report(*seed, |report| report.level = level))
+        FETCHERS.iter().for_each(|seed| site.report(*seed, |report| report.level = level));
     };
     let rises = |site: &Site, uptime| site.state.should_drop_history(&site.board, Millis(uptime), site.now);
     report(&mut site, 4);
