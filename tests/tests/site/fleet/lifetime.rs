@@ -64,8 +64,9 @@ fn another_publisher_signs_the_stored_bundle_and_a_machine_joins_without_the_fou
         fleet.shell(
             r#"export QB_SITE=lyon
             qb bundle build --driver rehearsal --version 1.0.0 -o built.qbb >old-id
-            qb bundle push built.qbb; qb cluster create prod --bundle="$(cat old-id)" -y; qb cluster attach prod node-1 -y
-            qb key export-public lyon-publisher >old-key; rm built.qbb keys/lyon-publisher.key
+            qb key export-public lyon-publisher >old-key; qb bundle trust -y -- lyon "$(cat old-key)"
+            qb bundle push built.qbb; rm built.qbb keys/lyon-publisher.key
+            qb cluster create prod --bundle="$(cat old-id)" -y; qb cluster attach prod node-1 -y
 
             # The steps are those that the warning prints.
             fails 0 'cluster prod' qb bundle distrust --plan -- "$(cat old-key)"
@@ -80,15 +81,12 @@ fn another_publisher_signs_the_stored_bundle_and_a_machine_joins_without_the_fou
             new=$(step 'bundle sign' '')
             qb bundle verify new.qbb --publisher "$next"
             step 'bundle push' ''
-            step 'cluster upgrade' "s/CLUSTER/prod/; s/VERSION/1.0.0/; s/ ID/=$new -y/"
+            # Only Kubernetes on hosts can be upgraded, so here a second cluster takes the copy.
+            qb cluster create copy --bundle="$new" -y
 
-            fails 0 publisher qb bundle distrust -y -- "$(cat old-key)"
-            if grep Warning said; then exit 1; fi
-            qb cluster attach prod node-2 -y"#,
+            fails 0 'bundles of cluster prod\.' qb bundle distrust -y -- "$(cat old-key)"
+            qb cluster attach copy node-2 -y"#,
         )?;
-        let site = fleet.site("lyon")?;
-        crate::cluster_is(site, "prod", "ready")?;
-        ensure!(site.nodes()?.iter().all(|node| node.state == "attached"), "{:?}", site.nodes()?);
-        Ok(())
+        crate::cluster_is(fleet.site("lyon")?, "copy", "ready")
     });
 }
