@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! target/age/3650d-1/site/   made.json  charter.json  keys/  node-1/
-//!                    fleet/  made.json  unlisting.json  keys/  relay/
+//!                    fleet/  made.json  unlisting.json  keys/  relay/  early-relay/
 //! ```
 
 use std::fs;
@@ -29,7 +29,9 @@ pub const FLEET: &str = "fleet";
 pub const DESCRIPTION: &str = "made.json";
 /// The site's charter.
 pub const CHARTER: &str = "charter.json";
-/// The request that takes all old sites off the fleet's list.
+/// The relay's folder before any site was registered there.
+pub const EARLY_RELAY: &str = "early-relay";
+/// The request that takes the old site off the fleet's list at that relay.
 pub const UNLISTING: &str = "unlisting.json";
 /// The name of the site, and of its owner's key.
 pub const SITE_NAME: &str = "lyon";
@@ -116,17 +118,24 @@ impl Age {
         Relay::open_behind(dir, port, public, binaries)
     }
 
-    /// Has the fleet's owner take all sites off its list, so that orders to all sites wait only for those of a test.
+    /// The same with a fleet that lists no site, so that orders to all sites wait only for those of a test.
     ///
     /// # Errors
-    /// The relay refuses.
-    pub fn unlist_sites(&self, relay: &Relay) -> Result<()> {
+    /// As there.
+    pub fn open_relay_without_sites(
+        &self,
+        dir: &Path,
+        [port, public]: [u16; 2],
+        binaries: &Binaries,
+    ) -> Result<Relay> {
         let from = self.folder(FLEET)?;
+        copy(&from.join(EARLY_RELAY), &dir.join("relay"))?;
+        let relay = Relay::open_behind(dir, port, public, binaries)?;
         let owner = Signatory::of_file(ADMIN, &from.join(format!("keys/{FLEET_NAME}.key")))?;
         let path = format!("/v1/fleets/{}/log", fleet_id(&from)?);
         let answer = relay.log_in(&owner)?.post(&path, &fs::read(from.join(UNLISTING))?)?;
-        ensure!(answer.status < 300, "the old sites stay listed: {}", answer.text("detail"));
-        Ok(())
+        ensure!(answer.status < 300, "the old site stays listed: {}", answer.text("detail"));
+        Ok(relay)
     }
 
     /// Gives a computer the key of the fleet's owner, and runs `qb fleet use` there.
@@ -195,7 +204,10 @@ pub fn use_fleet(from: &Path, id: &str, qb: &Qb, relay: &Relay) -> Result<()> {
 }
 
 /// Copies a folder with its permissions. Segments of the audit archive never change, so they are linked where possible.
-fn copy(from: &Path, to: &Path) -> Result<()> {
+///
+/// # Errors
+/// A file cannot be copied.
+pub fn copy(from: &Path, to: &Path) -> Result<()> {
     let failed = || format!("cannot copy {} to {}", from.display(), to.display());
     if from.is_dir() {
         fs::create_dir_all(to).with_context(failed)?;

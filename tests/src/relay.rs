@@ -151,7 +151,9 @@ impl Relay {
         let listens = || TcpStream::connect(self.address).map(drop).context("nothing listens");
         let answers =
             || if self.tls.is_some() { listens() } else { door.get::<Value>("/v1/login").map(drop) };
-        eventually(START_LIMIT, "the relay answers", answers)
+        // It first verifies what it has stored: a second more for each MiB.
+        let stored = std::fs::metadata(self.state.join("relay.sqlite")).map_or(0, |file| file.len() >> 20);
+        eventually(START_LIMIT + Duration::from_secs(stored), "the relay answers", answers)
     }
 
     /// Ends it as a loss of power would.

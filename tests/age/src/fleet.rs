@@ -23,7 +23,7 @@ use qb_model::fleet::sync::{Offer, Results};
 use qb_model::limits::DAY_MS;
 use qb_model::plan::fleet::{self, Observed, Observer, Obstacle};
 use qb_model::{Digest, Millis, Nonce16};
-use qb_tests::age::{self, CLUSTER, FLEET_NAME, UNLISTING};
+use qb_tests::age::{self, CLUSTER, EARLY_RELAY, FLEET_NAME, UNLISTING};
 use qb_tests::binaries::Binaries;
 use qb_tests::command::Qb;
 use qb_tests::many_sites::Crowd;
@@ -244,6 +244,16 @@ pub(crate) fn make(calendar: Calendar, sites: usize, binaries: &Binaries, dir: &
         &format!("{FLEET_NAME}-publisher"),
         Kind::Publisher,
     )?;
+    let unlisting = Body::Sites { set: Vec::new(), remove: vec![acme.shop.state.site()] };
+    std::fs::write(
+        dir.join(UNLISTING),
+        json!({ "entry": acme.log.sign(&owner, now(), unlisting)? }).to_string(),
+    )?;
+    relay.stop()?;
+    age::copy(&dir.join("relay"), &dir.join(EARLY_RELAY))?;
+    relay.start()?;
+    acme.log.session = log_in(relay.door(), &owner)?;
+
     let mut crowd = Crowd::found(sites - 1, &CharterRelay { url: relay.url(), key: relay.key })?;
     for body in site_lists(crowd.listed()) {
         acme.log.append(&owner, now(), body)?;
@@ -260,11 +270,6 @@ pub(crate) fn make(calendar: Calendar, sites: usize, binaries: &Binaries, dir: &
     await_reports(&qb, sites).inspect_err(|_| eprintln!("{}{}", agents.tails(15), relay.tail(15)))?;
     relay.stop()?;
 
-    let unlisting = Body::Sites { set: Vec::new(), remove: log.sites().keys().copied().collect() };
-    std::fs::write(
-        dir.join(UNLISTING),
-        json!({ "entry": acme.log.sign(&owner, now(), unlisting)? }).to_string(),
-    )?;
     Ok(
         json!({ "id": log.id(), "entries": log.head().seq + 1, "entries_in_force": log.entries().len(), "sites": sites, "old_site": shop }),
     )

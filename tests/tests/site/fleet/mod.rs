@@ -71,7 +71,6 @@ impl Fleet {
 
     fn create(&self) -> Result<()> {
         if let Some(age) = Age::chosen() {
-            age.unlist_sites(&self.relay)?;
             return age.use_fleet(&self.qb, &self.relay);
         }
         self.shell(
@@ -85,7 +84,7 @@ impl Fleet {
         let (dir, binaries) = (temporary.path().to_owned(), Binaries::find()?.with_relay()?);
         let port = 19_400 + u16::from(net);
         let relay = match Age::chosen() {
-            Some(age) => age.open_relay(&dir, [port, public], &binaries)?,
+            Some(age) => age.open_relay_without_sites(&dir, [port, public], &binaries)?,
             None => Relay::open_behind(&dir, port, public, &binaries)?,
         };
         let qb =
