@@ -147,8 +147,8 @@ pub mod kind {
     pub const REPOSITORY: u8 = 103;
     /// Get a node's backups of volumes, answered by a [`crate::cluster::volumes::places::Status`].
     pub const VOLUMES: u8 = 104;
-    /// Ask a control plane node to give a restored volume its claim: the order's citation and a [`qb_exec::RestoredClaim`],
-    /// answered by lines.
+    /// Ask a control plane node to give a restored volume its claim: the order's citation, a [`qb_exec::RestoredClaim`]
+    /// and a [`crate::cluster::volumes::restore::ClaimStep`], answered by lines.
     pub const BIND_CLAIM: u8 = 105;
     /// Open a tunnel to a cluster, on the bulk lane: the cluster's name, answered by the tunnel's number.
     pub const TUNNEL_OPEN: u8 = 110;

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::inventory::{self, Claim, Local, Volume};
 use super::job::{BackupPlan, Keep, Report, VolumeResult};
-use super::restic::{Restic, marks};
+use super::restic::{INCOMPLETE, Restic, WHOLE};
 use super::{API_REMEDY, OWN_PASSWORD, get, hooks, list, run_kubectl};
 use crate::host::Host;
 use crate::kubernetes::api::{ADMIN, has};
@@ -136,23 +136,27 @@ async fn store(
     taken: Millis,
     result: &mut VolumeResult,
 ) {
-    let [claim, tags] = marks(&volume.claim, taken);
     for restic in places {
-        match restic.run(&["backup", &claim, &tags, "--", folder]).await {
-            Ok(_) => result.stored.push(restic.number),
+        match restic.back_up(&volume.claim, folder, taken).await {
+            Ok(()) => result.stored.push(restic.number),
             Err(why) => result.problem = Some(why),
         }
     }
 }
 
 /// Deletes the snapshots that are not kept, then checks the repository and reads back a part of its data.
+///
+/// Each folder that a claim has had counts by itself: a claim that was deleted and created again, empty, must not displace
+/// the backups of its former volume. Snapshots that qb has not made stay.
 async fn maintain(restic: &Restic<'_>, now: Millis) -> Result<(), String> {
     if let Some(Keep { hourly, daily, monthly, days }) = restic.place.keep {
         let kept = format!(
             "--keep-hourly={hourly} --keep-daily={daily} --keep-monthly={monthly} --keep-within={days}d"
         );
-        let fixed = ["forget", "--prune", "--group-by=host", "--keep-last=1"];
-        restic.run(&Vec::from_iter(fixed.into_iter().chain(kept.split(' ')))).await?;
+        let fixed = ["forget", "--prune", "--group-by=host,paths", "--keep-last=1"];
+        for own in [format!("--tag={INCOMPLETE}"), format!("--tag={WHOLE} {kept}")] {
+            restic.run(&Vec::from_iter(fixed.into_iter().chain(own.split(' ')))).await?;
+        }
     }
     let part = format!("--read-data-subset={}/{PARTS}", now.0 / DAY_MS % PARTS + 1);
     restic.run(&["check", &part]).await.map(drop)

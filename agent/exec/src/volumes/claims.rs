@@ -34,13 +34,13 @@ async fn volume(host: &Host, name: &str) -> Result<Option<Volume>, StepError> {
     get(host, &["persistentvolume", name]).await
 }
 
-/// Creates the volume `name` in a folder of the order's node, reserved for the claim that `wants` describes.
-async fn create_volume(
+/// The volume `name` in a folder of the order's node, reserved for the claim that `wants` describes.
+async fn new_volume(
     host: &Host,
     job: &RestoreJob,
     (name, folder): (&str, &str),
     (wants, uid): (&RestoredClaim, Option<&str>),
-) -> Result<(), StepError> {
+) -> Result<Value, StepError> {
     let node: Option<Node> = get(host, &["node", job.host.as_str()]).await?;
     let label = node.and_then(|mut node| node.metadata.labels.remove(HOSTNAME));
     let missing = || {
@@ -56,8 +56,7 @@ async fn create_volume(
         },
     });
     let metadata = json!({"name": name, "annotations": {RESTORED: job.accepted.0.to_string()}});
-    create(host, &json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec}))
-        .await
+    Ok(json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec}))
 }
 
 /// Waits until a claim is bound to this volume.
@@ -100,7 +99,8 @@ pub(super) async fn bind(
             let name =
                 if existing.is_some() { format!("{name:.238}-restored-{hash:.4}") } else { name.to_owned() };
             let wants = RestoredClaim { name: format!("{namespace}/{name}"), ..restored.clone() };
-            create_volume(host, job, (&new_name, &folder), (&wants, None)).await?;
+            let new = new_volume(host, job, (&new_name, &folder), (&wants, None)).await?;
+            create(host, &new).await?;
             name
         }
     };
@@ -124,7 +124,7 @@ pub(super) async fn bind(
     Ok(format!("The new claim {namespace}/{name} has the data of {}, on {}.", restored.name, job.host))
 }
 
-/// Switches a claim to the restored folder, and restarts the pods that have mounted the old one.
+/// Switches a claim to the restored folder. Pods that run go on with the old one.
 async fn replace(
     host: &Host,
     job: &RestoreJob,
@@ -134,6 +134,8 @@ async fn replace(
     let wants = existing.summary();
     let refuse =
         |why: &str| Err(StepError::new(format!("{} {why}", wants.name), "restore it without --replace"));
+    // First, so that a missing node does not leave the claim without any volume.
+    let new = new_volume(host, job, (name, folder), (&wants, Some(&existing.metadata.uid))).await?;
     let (mut old, mut line) =
         (volume(host, name).await?, format!("{} has the restored data, on {}.", wants.name, job.host));
     if let Some(old) = old.take_if(|old| old.folder() != Some(folder)) {
@@ -163,39 +165,46 @@ async fn replace(
         line += &format!(" Its former folder {path} was not deleted.");
     }
     if old.is_none() {
-        create_volume(host, job, (name, folder), (&wants, Some(&existing.metadata.uid))).await?;
+        create(host, &new).await?;
     }
     await_bound(host, wants.parts(), name).await?;
-    let since = volume(host, name).await?.unwrap_or_default().metadata.creation_timestamp;
-    let (namespace, mut restarted) = (wants.parts().0, Vec::new());
+    Ok(line)
+}
+
+/// Restarts the pods that have mounted a claim's former folder, and returns sentences about them. This comes after all
+/// claims have switched: a database that starts with one old and one restored volume damages both.
+pub(super) async fn restart_pods(
+    host: &Host,
+    job: &RestoreJob,
+    restored: &RestoredClaim,
+) -> Result<Vec<String>, StepError> {
+    let bound = claim(host, restored.parts()).await?.unwrap_or_default().spec.volume_name;
+    let found = if bound.is_empty() { None } else { volume(host, &bound).await? };
+    let folder = format!("/{}", job.folder(restored));
+    let Some(found) = found.filter(|it| it.folder() == Some(folder.as_str())) else {
+        return Err(StepError::new(
+            format!("{} does not have the restored data", restored.name),
+            "restore it again",
+        ));
+    };
+    let since = found.metadata.creation_timestamp;
+    let (namespace, mut lines) = (restored.parts().0, Vec::new());
     for pod in list::<Pod>(host, &["pods", "--namespace", namespace]).await? {
         let is_old =
             pod.metadata.creation_timestamp <= since && !pod.spec.node_name.is_empty() && !pod.has_finished();
-        if !is_old || claims_of(&pod).all(|claim| claim != wants.name) {
+        if !is_old || claims_of(&pod).all(|claim| claim != restored.name) {
             continue;
         }
+        let name = pod.metadata.name.as_str();
         if pod.controller().is_none() {
-            line += &format!(
-                " Pod {} has no controller, and uses the old data until you recreate it.",
-                pod.metadata.name
-            );
+            lines.push(format!(
+                "Pod {namespace}/{name} has no controller, and uses the old data until you recreate it."
+            ));
             continue;
         }
-        let delete = [
-            "delete",
-            "pod",
-            &pod.metadata.name,
-            "--namespace",
-            namespace,
-            "--wait=false",
-            "--ignore-not-found",
-        ];
+        let delete = ["delete", "pod", name, "--namespace", namespace, "--wait=false", "--ignore-not-found"];
         run_kubectl(host, &delete, None).await?;
-        restarted.push(pod.metadata.name);
+        lines.push(format!("Pod {namespace}/{name} restarts."));
     }
-    Ok(if restarted.is_empty() {
-        line
-    } else {
-        format!("{line} These pods restart: {}.", restarted.join(", "))
-    })
+    Ok(lines)
 }

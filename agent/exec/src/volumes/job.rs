@@ -26,6 +26,8 @@ pub enum VolumeWork {
     Restore(Places, Option<String>),
     /// On a control plane node: give a restored folder its claim.
     Bind(RestoredClaim),
+    /// On a control plane node, once all claims have switched: restart the pods that still use a claim's former folder.
+    RestartPods(RestoredClaim),
 }
 
 /// The agent's server on loopback, which has one repository for each place, by its number.
@@ -160,4 +162,5 @@ pub(crate) enum Job {
     BackUp(HostName, BackupPlan),
     Restore(RestoreJob, Places),
     Bind(RestoreJob, RestoredClaim),
+    RestartPods(RestoreJob, RestoredClaim),
 }

@@ -27,7 +27,8 @@ use std::time::Duration;
 
 use qb_drivers::kube::List;
 use qb_model::action::{Action, VolumeRestore};
-use qb_model::ids::Name;
+use qb_model::ids::{Millis, Name};
+use qb_model::limits::DAY_MS;
 use serde::de::DeserializeOwned;
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
@@ -49,6 +50,18 @@ const OTHER_PASSWORD: &str = "volumes-restore-password";
 /// For how long a job may make no progress. A pod's command may be silent for this long.
 const STALL_LIMIT: Duration = hooks::LONGEST.saturating_add(Duration::from_secs(600));
 const API_REMEDY: &str = "`qb cluster show` shows whether the API server works";
+
+/// Refuses a restore that the site has forgotten. Else an agent could cite the last `--replace` for ever, and switch claims
+/// back to old data.
+fn check_age(accepted: Millis, now: Millis) -> Result<(), String> {
+    if now.since(accepted) > 7 * DAY_MS {
+        return Err(
+            "the order is more than a week old by this machine's clock: check the clock, and sign it again"
+                .to_owned(),
+        );
+    }
+    Ok(())
+}
 
 /// A job from a verified order.
 pub(crate) struct VerifiedVolumeJob(Name, Job);
@@ -100,6 +113,9 @@ impl Exec {
         work: VolumeWork,
     ) -> Result<VerifiedVolumeJob, String> {
         let (action, cluster, dir) = self.verify_volume_order(&request)?;
+        if matches!(action, Action::BackupVolumesRestore(_)) {
+            check_age(request.intent.at, clock::now())?;
+        }
         let restore = |order: VolumeRestore| RestoreJob {
             order: VolumeRestore { password: Vec::new(), ..order },
             intent: request.intent.cites.digest,
@@ -122,6 +138,11 @@ impl Exec {
             {
                 Job::Bind(restore(order), claim)
             }
+            (Action::BackupVolumesRestore(order), VolumeWork::RestartPods(claim))
+                if order.replace && claim.is_valid() && order.selects(&claim.name) =>
+            {
+                Job::RestartPods(restore(order), claim)
+            }
             _ => return Err("the signed order does not ask this of this machine".to_owned()),
         };
         Ok(VerifiedVolumeJob(cluster, job))
@@ -137,6 +158,7 @@ impl Exec {
             Job::BackUp(..) => (Lane::Volumes, "back up volumes"),
             Job::Restore(..) => (Lane::Volumes, "restore volumes"),
             Job::Bind(..) => (Lane::Claims, "create the claim of a restored volume"),
+            Job::RestartPods(..) => (Lane::Claims, "restart the pods of a restored volume"),
         };
         let run = async {
             self.0.check_not_held()?;
@@ -158,6 +180,9 @@ pub(crate) async fn on_host(host: &Host, job: &Job) -> Result<Report, StepError>
         Job::Restore(job, sources) => restore::run(host, job, sources).await,
         Job::Bind(job, claim) => {
             claims::bind(host, job, claim).await.map(|line| Report { lines: vec![line], ..Report::default() })
+        }
+        Job::RestartPods(job, claim) => {
+            claims::restart_pods(host, job, claim).await.map(|lines| Report { lines, ..Report::default() })
         }
     }
 }

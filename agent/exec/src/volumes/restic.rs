@@ -1,7 +1,7 @@
 //! Runs restic 0.14 or later on one of the agent's repositories.
 //!
 //! A snapshot holds one volume. Its host name is the claim, by which restic finds the previous snapshot and applies the
-//! retention. Its tags say what the claim asked for, and to which backup of the node it belongs.
+//! retention. Its tags say what the claim asked for, to which backup of the node it belongs, and whether it has all files.
 
 use std::time::Duration;
 
@@ -13,13 +13,19 @@ use serde::de::DeserializeOwned;
 use super::job::{Place, Places, RestoredClaim};
 use crate::host::Host;
 use crate::host::files::{rel_path, tree};
-use crate::host::programs::{Call, Program, SYSTEM_DIRS, SystemProgram};
+use crate::host::programs::{Call, Output, Program, SYSTEM_DIRS, SystemProgram};
 use crate::service::progress::StepError;
 
 /// For how long restic may neither print nor work.
 const STALL_LIMIT: Duration = Duration::from_secs(3_600);
 /// Most bytes of its error in a report.
 const ERROR_BYTES: usize = 300;
+/// The tag of qb's snapshots that have all files.
+pub(super) const WHOLE: &str = "qb-whole";
+/// The tag of those that lack some.
+pub(super) const INCOMPLETE: &str = "qb-incomplete";
+/// restic's exit status when it has stored a snapshot that lacks files.
+const LACKS_FILES: i32 = 3;
 
 /// The bundle's restic, or else the system's.
 pub(super) fn find(host: &Host) -> Result<Program, StepError> {
@@ -56,15 +62,8 @@ pub(super) struct Snapshot {
     pub(super) folder: String,
     /// The time of the node's backup.
     pub(super) taken: Millis,
-}
-
-/// The arguments that mark a snapshot.
-pub(super) fn marks(claim: &RestoredClaim, taken: Millis) -> [String; 2] {
-    let RestoredClaim { name, size, class, modes } = claim;
-    [
-        format!("--host={name}"),
-        format!("--tag=taken={},size={size},class={class},modes={}", taken.0, modes.join("+")),
-    ]
+    /// Whether restic could read all files.
+    pub(super) is_whole: bool,
 }
 
 impl<'a> Restic<'a> {
@@ -84,6 +83,35 @@ impl<'a> Restic<'a> {
 
     /// Runs a command, and returns what it printed. An error names the place.
     pub(super) async fn run(&self, args: &[&str]) -> Result<Vec<u8>, String> {
+        let output = self.output(args).await?;
+        self.success(args.first().copied().unwrap_or_default(), output)
+    }
+
+    /// Stores a snapshot of a volume's folder. One that lacks files is an error. It stays, with another tag, so that it
+    /// displaces no whole one.
+    pub(super) async fn back_up(
+        &self,
+        claim: &RestoredClaim,
+        folder: &str,
+        taken: Millis,
+    ) -> Result<(), String> {
+        let RestoredClaim { name, size, class, modes } = claim;
+        let (host, time) = (format!("--host={name}"), format!("--tag=taken={}", taken.0));
+        let tags = format!("{time},size={size},class={class},modes={},{WHOLE}", modes.join("+"));
+        let output = self.output(&["backup", &host, &tags, "--", folder]).await?;
+        if output.status != Some(LACKS_FILES) {
+            return self.success("backup", output).map(drop);
+        }
+        let (remove, add) = (format!("--remove={WHOLE}"), format!("--add={INCOMPLETE}"));
+        let lack = format!("{}: the snapshot lacks files that vanished or cannot be read", self.place.name);
+        match self.run(&["tag", &host, &time, &remove, &add]).await {
+            Ok(_) => Err(lack),
+            Err(why) => Err(format!("{lack}, and a restore would not notice that: {why}")),
+        }
+    }
+
+    /// Runs a command to its end, whatever its exit status.
+    async fn output(&self, args: &[&str]) -> Result<Output, String> {
         let Places { port, token, .. } = self.places;
         let (dir, limit) = (self.host.dir.path(), self.place.kib_per_s);
         let mut options = vec![
@@ -106,20 +134,17 @@ impl<'a> Restic<'a> {
             ]);
         let call = call.limit(STALL_LIMIT).max_output(256 << 20);
         let call = if args.contains(&"--json") { call.hide_output() } else { call.show_output() };
-        let (name, verb) = (&self.place.name, args.first().copied().unwrap_or_default());
-        let output = self.host.programs.run(call).await.map_err(|error| format!("{name}: {}", error.text))?;
-        let why = match output.status {
-            Some(0) => return Ok(output.stdout),
-            Some(3) if verb == "backup" => {
-                "the snapshot lacks files that vanished or cannot be read".to_owned()
-            }
-            _ => {
-                let lines =
-                    Vec::from_iter(output.tail.lines().map(str::trim).filter(|line| !line.is_empty()));
-                lines[lines.len().saturating_sub(3)..].join(" ").replace(token, "***")
-            }
-        };
-        Err(format!("{name}: restic {verb} failed: {}", abridged(&why, ERROR_BYTES)))
+        self.host.programs.run(call).await.map_err(|error| format!("{}: {}", self.place.name, error.text))
+    }
+
+    /// What a command printed, or its last lines as the error.
+    fn success(&self, verb: &str, output: Output) -> Result<Vec<u8>, String> {
+        if output.is_ok() {
+            return Ok(output.stdout);
+        }
+        let lines = Vec::from_iter(output.tail.lines().map(str::trim).filter(|line| !line.is_empty()));
+        let why = lines[lines.len().saturating_sub(3)..].join(" ").replace(self.places.token.as_str(), "***");
+        Err(format!("{}: restic {verb} failed: {}", self.place.name, abridged(&why, ERROR_BYTES)))
     }
 
     /// Runs a command that only reads, and parses its JSON.
@@ -147,7 +172,8 @@ impl<'a> Restic<'a> {
                 RestoredClaim { name: listed.hostname, size: tag("size=")?, class: tag("class=")?, modes };
             let (taken, folder) = (Millis(tag("taken=")?.parse().ok()?), listed.paths.into_iter().next()?);
             let is_valid = claim.is_valid() && listed.id.bytes().all(|b| b.is_ascii_hexdigit());
-            is_valid.then_some(Snapshot { id: listed.id, claim, folder, taken })
+            let is_whole = tags.iter().any(|tag| tag == WHOLE);
+            is_valid.then_some(Snapshot { id: listed.id, claim, folder, taken, is_whole })
         };
         let all: Option<Vec<Listed>> = self.query(&["snapshots"]).await?;
         Ok(all.into_iter().flatten().filter_map(read).collect())

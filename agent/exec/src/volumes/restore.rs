@@ -25,7 +25,7 @@ const UNFINISHED: &str = "restoring";
 const SPARE: u64 = 1 << 30;
 
 /// The newest snapshot of each claim that an order selects, with the numbers of the places that have one of that time.
-/// Then the same for claims that are left out.
+/// Then the same for claims that are left out. A snapshot that lacks files counts only if its claim has no other.
 ///
 /// Unless it is named, a claim must be in one of the node's last two backups, of which the last may be unfinished. An older
 /// one has been deleted since, or has moved to another node.
@@ -36,19 +36,40 @@ pub(super) fn choose<'a>(
     let in_time = || all.iter().filter(|(_, it)| order.until_ms.is_none_or(|until| it.taken <= until));
     let times = BTreeSet::from_iter(in_time().map(|(_, it)| it.taken));
     let recent = times.iter().rev().take(2).min().copied().unwrap_or_default();
+    let current = in_time().filter(|(_, it)| it.taken >= recent);
+    let current = BTreeSet::from_iter(current.map(|(_, it)| it.claim.name.as_str()));
+    let rank = |it: &Snapshot| (it.is_whole, it.taken);
     let mut newest = BTreeMap::<&str, Vec<&(usize, Snapshot)>>::new();
     for found in in_time().filter(|(_, it)| order.selects(&it.claim.name)) {
         let same = newest.entry(&found.1.claim.name).or_default();
-        same.retain(|other| other.1.taken >= found.1.taken);
-        if same.iter().all(|other| other.1.taken == found.1.taken) {
+        same.retain(|other| rank(&other.1) >= rank(&found.1));
+        if same.iter().all(|other| rank(&other.1) == rank(&found.1)) {
             same.push(found);
         }
     }
     let is_wanted = |same: &Vec<&(usize, Snapshot)>| {
-        same.iter().any(|(_, it)| it.taken >= recent || it.claim.name == order.claims)
+        same.iter().any(|(_, it)| current.contains(it.claim.name.as_str()) || it.claim.name == order.claims)
     };
     let (wanted, left) = newest.into_values().partition(is_wanted);
     [wanted, left]
+}
+
+/// What people must know about the files that a claim's snapshots lack, when `chosen` is restored.
+fn lack(order: &VolumeRestore, chosen: &Snapshot, all: &[(usize, Snapshot)]) -> Option<String> {
+    let name = &chosen.claim.name;
+    if !chosen.is_whole {
+        return Some(format!(
+            "{name} has no whole backup: this one lacks files that vanished or could not be read."
+        ));
+    }
+    let times = all.iter().filter(|(_, it)| it.claim.name == *name).map(|(_, it)| it.taken);
+    let later = times
+        .filter(|taken| *taken > chosen.taken && order.until_ms.is_none_or(|until| *taken <= until))
+        .max()?;
+    Some(format!(
+        "The later backup of {name} from {} lacks files, and was not used. restic can read it.",
+        utc(later)
+    ))
 }
 
 fn utc(time: Millis) -> String {
@@ -85,6 +106,7 @@ pub(super) async fn run(host: &Host, job: &RestoreJob, places: &Places) -> Resul
                     let (taken, place) = (utc(snapshot.taken), &restic.place.name);
                     report.lines.append(&mut errors);
                     report.lines.push(format!("The data of {name} as of {taken} was read from {place}."));
+                    report.lines.extend(lack(&job.order, snapshot, &all));
                     report.restored.push(snapshot.claim.clone());
                     break;
                 }

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 use super::job::{BackupPlan, Job, Keep, Place, Places, Report, RestoreJob, RestoredClaim};
 use super::restic::Snapshot;
-use super::{OWN_PASSWORD, on_host, own_password, restore};
+use super::{OWN_PASSWORD, check_age, on_host, own_password, restore};
 use crate::addons::application::tests::cluster::Cluster;
 use crate::host::Host;
 use crate::host::dir::Dir;
@@ -27,7 +27,8 @@ use crate::service::progress::StepError;
 
 const REPOSITORY: &str = "lyon-01010101.volumes-c1.0202020202020202-0303030303030303";
 
-/// Runs programs for real, except `ctr`. A command in a container is noted, and fails if it is `false`.
+/// Runs programs for real, except `ctr`. A command in a container is noted, and fails if it is `false`. A backup
+/// of a folder with the file `vanishes` ends as if restic had missed that file.
 struct WithRuntime(Box<dyn Programs>, Arc<Mutex<Vec<String>>>);
 
 impl Programs for WithRuntime {
@@ -44,7 +45,12 @@ impl Programs for WithRuntime {
                 self.1
                     .lock()
                     .extend((name == "restic" && args.contains(&"backup")).then(|| "backup".to_owned()));
-                return self.0.run(call);
+                let lacks_files = name == "restic"
+                    && args.last().is_some_and(|folder| Path::new(folder).join("vanishes").exists());
+                return Box::pin(async move {
+                    let output = self.0.run(call).await?;
+                    Ok(if lacks_files { Output { status: Some(3), ..output } } else { output })
+                });
             }
         };
         Box::pin(std::future::ready(Ok(Output {
@@ -165,7 +171,7 @@ impl Site {
         on_host(&self.host, &Job::BackUp("old".parse().unwrap(), plan)).await.unwrap()
     }
 
-    /// Restores on a node, and binds every claim twice. Returns the sentences about the claims.
+    /// Restores on a node, binds every claim twice, and restarts pods. Returns the sentences about the claims.
     async fn restore(&self, number: u8, node: &str, order: VolumeRestore) -> Vec<String> {
         let job = RestoreJob {
             order,
@@ -177,8 +183,9 @@ impl Site {
         let (report, mut lines) =
             (on_host(&self.host, &Job::Restore(job.clone(), places)).await.unwrap(), Vec::new());
         assert_eq!(report.problems, [""; 0], "{:?}", report.lines);
-        for claim in report.restored {
-            let bind = Job::Bind(job.clone(), claim);
+        let pods = self.cluster.get("pods");
+        for claim in &report.restored {
+            let bind = Job::Bind(job.clone(), claim.clone());
             lines.extend(
                 on_host(&self.host, &bind).await.map_or_else(|error| vec![error.text], |bound| bound.lines),
             );
@@ -190,6 +197,15 @@ impl Site {
                 )
             };
             assert_eq!(uids(&self.cluster.get("pv")), uids(&volumes), "the second time changes nothing");
+        }
+        assert_eq!(
+            self.cluster.get("pods")["items"],
+            pods["items"],
+            "no pod restarts before all claims have switched"
+        );
+        for claim in report.restored.into_iter().filter(|_| job.order.replace) {
+            let restarted = on_host(&self.host, &Job::RestartPods(job.clone(), claim)).await;
+            lines.extend(restarted.unwrap_or_default().lines);
         }
         lines
     }
@@ -250,6 +266,9 @@ async fn a_claim_comes_back_beside_itself_and_in_its_place_on_another_node() {
         ("1".to_owned(), ("old".to_owned(), folder.clone()))
     );
     assert_eq!(site.cluster.get("pod db-0")["metadata"]["deletionTimestamp"], Value::Null);
+
+    let lines = site.restore(4, "unknown", order("default/db", None, true)).await;
+    assert_eq!(site.volume_of("db").1, folder, "{lines:?}");
 
     let lines = site.restore(3, "new", order("", None, true)).await;
     let (node, restored) = site.volume_of("db");
@@ -336,11 +355,50 @@ async fn upkeep_deletes_old_snapshots_and_finds_lost_data() {
     assert_eq!((report.upkept.len(), report.problems.len()), (0, 1), "{:?}", report.problems);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_a_snapshot_that_lacks_files_nor_a_new_volume_displaces_a_whole_one() {
+    let site = Site::start().await;
+    let folder = site.add_local("db");
+    site.back_up(1_000, None).await;
+    site.plain_restic(&["backup", "--host=default/db", folder.to_str().unwrap()]);
+    fs::write(folder.join("rows"), "1 2").unwrap();
+    fs::write(folder.join("vanishes"), "").unwrap();
+    let report = site.back_up(2_000, Some(Keep::default())).await;
+    assert!(report.volumes[0].stored.is_empty() && report.volumes[0].problem.is_some(), "{report:?}");
+
+    site.restore(1, "old", order("default/db", None, true)).await;
+    assert_eq!(rows(&site.volume_of("db").1), "1");
+    assert_ne!(site.volume_of("db").1, folder);
+    let report = site.back_up(3_000, Some(Keep::default())).await;
+    assert_eq!((report.upkept, report.problems), (vec![0], Vec::new()));
+    let left: Vec<Value> = serde_json::from_str(&site.plain_restic(&["snapshots", "--json"])).unwrap();
+    let mut times = Vec::from_iter(left.iter().map(|it| it["tags"][0].as_str().unwrap_or("by hand")));
+    times.sort_unstable();
+    assert_eq!(times, ["by hand", "taken=1000", "taken=2000", "taken=3000"]);
+}
+
+#[test]
+fn a_restore_cannot_be_cited_after_a_week() {
+    let week = 7 * qb_model::limits::DAY_MS;
+    for (now, is_allowed) in [(0, true), (5 + week, true), (6 + week, false)] {
+        assert_eq!(check_age(Millis(5), Millis(now)).is_ok(), is_allowed, "{now}");
+    }
+}
+
 #[test]
 fn a_claim_that_the_node_no_longer_had_is_restored_only_by_its_name() {
     let snapshot = |place: usize, name: &str, taken| {
         let claim = RestoredClaim { name: name.to_owned(), ..RestoredClaim::default() };
-        (place, Snapshot { id: String::new(), claim, folder: String::new(), taken: Millis(taken) })
+        (
+            place,
+            Snapshot {
+                id: String::new(),
+                claim,
+                folder: String::new(),
+                taken: Millis(taken),
+                is_whole: true,
+            },
+        )
     };
     let all = [
         (0, "a/moved", 1),

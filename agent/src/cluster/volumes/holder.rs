@@ -20,6 +20,8 @@ use crate::messages::{RepositoryAnswer, RepositoryRequest};
 pub(super) const FOLDER: &str = "volumes";
 /// The percent of the disk that must stay free. Below 15, the kubelet evicts pods.
 const SPARE_PERCENT: u64 = 17;
+/// The same for files other than data. They are small, and deleting old snapshots needs some.
+const LAST_PERCENT: u64 = 5;
 
 /// By the name of their target; none for this machine's disk.
 pub(super) type Holders = Mutex<BTreeMap<Option<Name>, (Option<Target>, Arc<Repositories>)>>;
@@ -37,6 +39,13 @@ fn may_ask(state: &SiteState, from: NodeId, asked: &RepositoryRequest) -> bool {
     let is_restored =
         state.volume_restore(&from).is_some_and(|(order, _)| order.repository == asked.repository);
     asked.request.is_public() || own.is_some() || is_restored
+}
+
+/// The percent of this machine's disk that must be free for a request; none if it needs no room. Every piece counts, since
+/// a node chooses the names and sizes of its files.
+fn spare_percent(request: &Request) -> Option<u64> {
+    let Request::Upload(file, _) = request else { return None };
+    Some(if file.starts_with("data/") { SPARE_PERCENT } else { LAST_PERCENT })
 }
 
 impl Volumes {
@@ -78,19 +87,33 @@ impl Volumes {
             }
             self.holder(&state, asked.target.as_ref())?
         };
-        // Other files are small, and deleting old snapshots needs some.
-        if asked.target.is_none()
-            && matches!(&asked.request, Request::Upload(file, 0) if file.starts_with("data/"))
-        {
+        if let Some(spare) = spare_percent(&asked.request).filter(|_| asked.target.is_none()) {
             let free =
                 files::free_percent(&self.node.config.state.join(FOLDER)).map_err(|e| e.to_string())?;
-            if free < SPARE_PERCENT {
+            if free < spare {
                 return Err(format!(
-                    "only {free} % of its disk are free, and {SPARE_PERCENT} % must stay: make room there"
+                    "only {free} % of its disk are free, and {spare} % must stay: make room there"
                 ));
             }
         }
         let answer = holder.handle(&asked.repository, asked.request, asked.bytes).await;
         answer.map(|(reply, bytes)| RepositoryAnswer { reply, bytes }).map_err(|e| e.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_upload_fills_the_disk_of_a_neighbour() {
+        for (request, spare) in [
+            (Request::Upload("data/a".to_owned(), 0), Some(17)),
+            (Request::Upload("data/a".to_owned(), 1 << 20), Some(17)),
+            (Request::Upload("index/a".to_owned(), 0), Some(5)),
+            (Request::Delete("data/a".to_owned()), None),
+        ] {
+            assert_eq!(spare_percent(&request), spare, "{request:?}");
+        }
     }
 }

@@ -11,6 +11,7 @@ use qb_model::assignment::Citation;
 use qb_model::limits::HOUR_MS;
 use qb_portal::view::VolumeRestoreView;
 use qb_targets::restic::Server;
+use serde::{Deserialize, Serialize};
 
 use super::{Volumes, explain};
 use crate::cluster::tunnel;
@@ -22,6 +23,15 @@ use crate::messages::kind;
 const BIND_DEADLINE: Duration = Duration::from_secs(115);
 /// How long that node waits for its own state to show the order.
 const CATCH_UP: Duration = Duration::from_secs(5);
+
+/// What a control plane node does for a restored claim. The order of the variants is a format.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub enum ClaimStep {
+    /// Give it the restored folder.
+    Bind,
+    /// Restart the pods that still use its former folder.
+    RestartPods,
+}
 
 impl Volumes {
     /// Whether this node has finished with the order.
@@ -121,12 +131,29 @@ impl Volumes {
             // A database with one of its two volumes from the past would be damaged.
             return Err("no claim was created or changed, since some data could not be restored".to_owned());
         }
-        for claim in report.restored {
-            match self.ask_to_bind(order, (*cites, claim.clone())).await {
+        for claim in &report.restored {
+            match self.ask_to_bind(order, (*cites, claim.clone(), ClaimStep::Bind)).await {
                 Ok(lines) => view.lines.extend(lines),
                 Err(why) => view
                     .errors
                     .push(format!("the data of {} is on the node, but has no claim: {why}", claim.name)),
+            }
+        }
+        if !order.replace {
+            return Ok(());
+        }
+        if !view.errors.is_empty() {
+            return Err(
+                "no pod was restarted, since not all claims have switched; one that starts now may get both old and restored volumes"
+                    .to_owned(),
+            );
+        }
+        for claim in &report.restored {
+            match self.ask_to_bind(order, (*cites, claim.clone(), ClaimStep::RestartPods)).await {
+                Ok(lines) => view.lines.extend(lines),
+                Err(why) => {
+                    view.errors.push(format!("the pods of {} may still use the old data: {why}", claim.name))
+                }
             }
         }
         Ok(())
@@ -135,7 +162,7 @@ impl Volumes {
     async fn ask_to_bind(
         &self,
         order: &VolumeRestore,
-        asked: (Citation, RestoredClaim),
+        asked: (Citation, RestoredClaim, ClaimStep),
     ) -> Result<Vec<String>, String> {
         let (me, connected, mut failure) = (self.node.id(), self.node.connected(), None);
         let mut control_plane = tunnel::ends(&self.node.site(), &order.cluster, me);
@@ -157,14 +184,15 @@ impl Volumes {
         Err(failure.unwrap_or_else(|| "no control plane node is ready".to_owned()))
     }
 
-    /// On a control plane node: gives a folder that another node has restored its claim. Returns what was observed.
+    /// On a control plane node: gives a folder that another node has restored its claim, or restarts that claim's pods.
+    /// Returns what was observed.
     ///
     /// # Errors
     /// That is not the node's current order, or Kubernetes refuses.
     pub async fn bind(
         &self,
         from: NodeId,
-        (cites, claim): (Citation, RestoredClaim),
+        (cites, claim, step): (Citation, RestoredClaim, ClaimStep),
     ) -> Result<Vec<String>, String> {
         if !self
             .node
@@ -174,9 +202,10 @@ impl Volumes {
             return Err("the site has no such order for this node".to_owned());
         }
         let (exec, request) = self.request(&cites, &from)?;
-        exec.volumes(request, VolumeWork::Bind(claim))
-            .await
-            .map(|report| report.lines)
-            .map_err(|e| explain(&e))
+        let work = match step {
+            ClaimStep::Bind => VolumeWork::Bind(claim),
+            ClaimStep::RestartPods => VolumeWork::RestartPods(claim),
+        };
+        exec.volumes(request, work).await.map(|report| report.lines).map_err(|e| explain(&e))
     }
 }

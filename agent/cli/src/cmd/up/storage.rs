@@ -21,6 +21,8 @@ use crate::text::{clean, quoted};
 pub(super) const NAMESPACE: &str = "local-path-storage";
 /// The default of the add-on's option `path`.
 const FOLDER: &str = "/opt/local-path-provisioner";
+/// Where `qb backup volumes restore` puts volumes.
+const RESTORED_FOLDER: &str = "/var/lib/qb-volumes";
 /// For how long the add-on may get no closer to running, once the cluster's other pods do.
 const TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -117,10 +119,20 @@ fn add_later(cluster: &Name, is_offline: bool) -> String {
 pub(super) fn kept_volumes(clusters: &[ClusterView]) -> Option<String> {
     let chosen = clusters.iter().filter_map(addon).filter_map(|addon| set::values_of(addon).remove("path"));
     let folders: BTreeSet<String> = chosen.chain([FOLDER.to_owned()]).collect();
-    let has_entries = |folder: &&String| std::fs::read_dir(folder).is_ok_and(|mut all| all.next().is_some());
-    let shown = Vec::from_iter(folders.iter().filter(has_entries).map(|folder| clean(folder)));
+    describe_kept(&folders, RESTORED_FOLDER)
+}
+
+/// The sentence about those of the provisioner's folders, and of the folder of restored volumes, that are not empty.
+fn describe_kept(folders: &BTreeSet<String>, restored: &str) -> Option<String> {
+    let has_entries = |folder: &str| std::fs::read_dir(folder).is_ok_and(|mut all| all.next().is_some());
+    let mut shown =
+        Vec::from_iter(folders.iter().filter(|folder| has_entries(folder)).map(|folder| clean(folder)));
     // The folder may be one that holds other things, too.
-    let volumes = Vec::from_iter(shown.iter().map(|folder| format!("{}/pvc-*", quoted(folder))));
+    let mut volumes = Vec::from_iter(shown.iter().map(|folder| format!("{}/pvc-*", quoted(folder))));
+    if has_entries(restored) {
+        shown.push(restored.to_owned());
+        volumes.push(restored.to_owned());
+    }
     (!shown.is_empty()).then(|| {
         format!(
             "The files of volumes stay in {}, and a new cluster does not use them. To delete them: sudo rm -r {}",
@@ -135,6 +147,15 @@ mod tests {
     use qb_drivers::addon_sets::{CATALOGUE, Set, Values};
 
     use super::*;
+
+    #[test]
+    fn restored_volumes_are_named_among_what_stays() {
+        let dir = tempfile::tempdir().unwrap();
+        let restored = dir.path().to_str().unwrap();
+        assert_eq!(describe_kept(&BTreeSet::new(), restored), None);
+        std::fs::create_dir(dir.path().join("0123456789ab")).unwrap();
+        assert!(describe_kept(&BTreeSet::new(), restored).unwrap().ends_with(&format!("rm -r {restored}")));
+    }
 
     #[test]
     fn the_folder_and_the_namespace_are_those_of_the_catalogue() {

@@ -1,5 +1,6 @@
 //! `qb backup volumes drill` and `password`, which need only a target and a key.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
@@ -114,6 +115,28 @@ async fn restic(program: &Path, server: &Server, password: &str, args: &[&str]) 
     }))
 }
 
+/// The time in milliseconds of each claim's newest backup that has all files, from restic's list of snapshots.
+///
+/// # Errors
+/// A claim has only backups that lack files.
+fn newest_whole(snapshots: &[Value]) -> Result<BTreeMap<&str, u64>, String> {
+    let mut newest = BTreeMap::<&str, Option<u64>>::new();
+    for snapshot in snapshots {
+        let tags =
+            Vec::from_iter(snapshot["tags"].as_array().into_iter().flatten().filter_map(Value::as_str));
+        let taken = tags.iter().find_map(|tag| tag.strip_prefix("taken=")?.parse::<u64>().ok());
+        if let Some((claim, taken)) = snapshot["hostname"].as_str().zip(taken) {
+            let known = newest.entry(claim).or_default();
+            *known = tags.contains(&"qb-whole").then_some(taken).max(*known);
+        }
+    }
+    let mut whole = BTreeMap::new();
+    for (claim, taken) in newest {
+        whole.insert(claim, taken.ok_or_else(|| format!("every backup of {claim} lacks files"))?);
+    }
+    Ok(whole)
+}
+
 async fn read_all(
     ctx: &Ctx,
     program: &Path,
@@ -126,15 +149,7 @@ async fn read_all(
     restic(program, &server, &password, &["check", "--read-data"]).await.map_err(failed)?;
     let listed = restic(program, &server, &password, &["snapshots", "--json"]).await.map_err(failed)?;
     let snapshots: Vec<Value> = serde_json::from_slice(&listed).unwrap_or_default();
-    let mut newest = std::collections::BTreeMap::<&str, u64>::new();
-    for snapshot in &snapshots {
-        let mut tags = snapshot["tags"].as_array().into_iter().flatten();
-        let taken = tags.find_map(|tag| tag.as_str()?.strip_prefix("taken=")?.parse::<u64>().ok());
-        if let Some((claim, taken)) = snapshot["hostname"].as_str().zip(taken) {
-            let known = newest.entry(claim).or_default();
-            *known = taken.max(*known);
-        }
-    }
+    let newest = newest_whole(&snapshots).map_err(failed)?;
     if newest.is_empty() {
         return Err(failed("it has no backup of a volume".to_owned()));
     }
@@ -153,4 +168,20 @@ pub(super) async fn drill(ctx: &Ctx, args: &OfflineArgs, program: Option<PathBuf
         results.push(read_all(ctx, &program, opened).await);
     }
     conclude(ctx, results)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_drill_counts_no_snapshot_that_lacks_files() {
+        let all = [
+            json!({"hostname": "a/db", "tags": ["taken=1", "qb-whole"]}),
+            json!({"hostname": "a/db", "tags": ["taken=2", "qb-incomplete"]}),
+            json!({"hostname": "by-hand"}),
+        ];
+        assert_eq!(newest_whole(&all), Ok(BTreeMap::from([("a/db", 1)])));
+        assert_eq!(newest_whole(&all[1..]), Err("every backup of a/db lacks files".to_owned()));
+    }
 }
