@@ -20,7 +20,7 @@ export const backUp = defineForm<'backup'>(
     change: { action: { 'cluster.backup': { cluster } }, expect: [`cluster/${cluster}`] },
     command: commandLine('qb', 'cluster', 'backup', cluster),
     follow: [sitePath('clusters', cluster, 'backups'), 'See the backups'],
-    left: <p class="muted bottom">Each control plane node saves Kubernetes' objects and Secrets, and verifies them by a trial restore. The contents of volumes are not included.</p>,
+    left: <p class="muted bottom">Each control plane node saves Kubernetes' objects and Secrets, and verifies them by a trial restore. If backups of volumes are on, each node also backs up its local volumes.</p>,
   }),
 );
 

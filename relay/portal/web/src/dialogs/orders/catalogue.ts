@@ -44,6 +44,8 @@ const TITLED: Record<string, Partial<Record<ActionName, string>>> = {
     'backup.target.set': 'Add a backup target',
     'backup.target.remove': 'Remove a backup target',
     'backup.delete': 'Delete a backup',
+    'backup.volumes': 'Turn backups of volumes on or off',
+    'backup.volumes.restore': 'Restore volumes',
   },
   Maintenance: {
     'node.maintain': 'Cordon, drain, reboot or update nodes',

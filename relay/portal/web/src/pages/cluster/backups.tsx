@@ -60,7 +60,10 @@ export function Backups({ c }: { c: ClusterView }) {
         </ol>
         <div class="pad muted">
           {shown.length < all.length ? <button type="button" class="btn sm bottom" onClick={() => setShowsAll(true)}>Show all {all.length}</button> : null}
-          <p>{copies && all.length === 0 ? 'No reachable machine has a backup. ' : ''}A backup holds Kubernetes' objects and Secrets, not the contents of volumes.</p>
+          <p>
+            {copies && all.length === 0 ? 'No reachable machine has a backup. ' : ''}These backups hold Kubernetes' objects and Secrets. Local volumes have
+            backups of their own, once you turn them on: see <InlineCmd>qb backup volumes list</InlineCmd>.
+          </p>
           {shown.some(({ host }) => host === null) ? (
             <p>
               A browser cannot restore from a copy: that needs the key that it is sealed to, and root on a new machine. See{' '}
