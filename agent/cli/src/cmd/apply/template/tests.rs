@@ -188,7 +188,11 @@ fn an_upgrade_takes_along_the_add_ons_that_hold_it_back() {
     let (name, version) = ("addon-calico".parse().unwrap(), "3.32.1".parse().unwrap());
     software.bundles.push((Bundle { name, version, digest: Digest([8; 32]) }, key(1)));
     let planned = plan(&site(&wanted, Some(&report)), &software).unwrap();
-    assert!(matches!(planned.steps[..], [Step::UpdateAddon { .. }, Step::UpgradeCluster(_)]), "{planned:?}");
+    assert!(
+        matches!(planned.steps[..], [Step::UpdateAddon { .. }, Step::UpgradeCluster(_)]),
+        "{:?}",
+        planned.steps
+    );
     let line = "~ cluster shop add-on calico version: 3.31.7 (bundle 07070707) -> 3.32.1 (bundle 08080808)";
     assert_eq!(planned.changes[0], line);
 
@@ -197,7 +201,7 @@ fn an_upgrade_takes_along_the_add_ons_that_hold_it_back() {
     report.clusters[0].upgrading_to = Some("1.34.0".parse().unwrap());
     let wanted = yaml("clusters: {shop: {version: 1.34.0, addons: {calico: {version: 3.32.1}}}}");
     let planned = plan(&site(&wanted, Some(&report)), &software).unwrap();
-    assert!(matches!(planned.steps[..], [Step::UpdateAddon { .. }]), "{planned:?}");
+    assert!(matches!(planned.steps[..], [Step::UpdateAddon { .. }]), "{:?}", planned.steps);
 }
 
 #[test]
