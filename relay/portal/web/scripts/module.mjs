@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { brotliCompressSync } from 'node:zlib';
 
 /** Bytes that a browser downloads. */
-const BUDGET = 700_000;
+const BUDGET = 625_000;
 const TARGET = 'wasm32-unknown-unknown';
 
 function fail(sentence) {
