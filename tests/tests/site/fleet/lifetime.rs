@@ -70,7 +70,7 @@ fn another_publisher_signs_the_stored_bundle_and_a_machine_joins_without_the_fou
 
             # The steps are those that the warning prints.
             fails 0 'cluster prod' qb bundle distrust --plan -- "$(cat old-key)"
-            sed -n 's/^  qb /qb /p' said >steps
+            sed -n 's/--site lyon //; s/^  qb /qb /p' said >steps
             step() { grep "^qb $1" steps | sed "$2" >step; test -s step; . ./step; }
             step 'key new' 's/$/ --no-passphrase/'
             next=$(step 'key export-public' '')
