@@ -155,7 +155,8 @@ fn a_roster_entry_may_be_newer_than_the_placeholder_that_a_restore_put_behind_it
     let mut verified = VerifiedSite::verify(&charter, &log).expect("a valid log");
     let node = qb_model::NodeId(key(5).public_key().0);
     let revocation = Action::NodeRevoke { node, then: qb_model::action::RevokeMode::Wipe };
-    let envelope = entry(&verified.trust, revocation).envelope;
+    let then = verified.trust.before(9).expect("the trust of its time");
+    let envelope = entry(&then, revocation).envelope;
     let roster = vec![qb_link::RosterEntry { index: 9, log_time: NOW.plus(1_000), envelope }];
     verified.extend_roster(roster).expect("a valid entry");
     assert!(verified.roster.is_revoked(&node));

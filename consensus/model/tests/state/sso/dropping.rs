@@ -176,7 +176,6 @@ fn a_compaction_keeps_orders_in_force_revocations_and_guards_against_replay() {
         &[OLGA],
         "key_revoked",
     );
-    site.must_not("olga", compaction(&site), &[OLGA], "nothing_to_compact");
 }
 
 #[test]
@@ -194,6 +193,7 @@ fn a_compaction_needs_the_owners_quorum_and_outlasts_rotations_only() {
     assert_eq!(send(&mut site, &sign(&intent, &[OLGA])), "pending");
     assert_eq!(by_machines(&mut site, rotation(60), &FETCHERS), "ok");
     assert_eq!(send(&mut site, &sign(&intent, &[OLGA, OTTO])), "ok");
+    site.must_not("olga", compaction(&site), &[OLGA, OTTO], "nothing_to_compact");
     assert_accepted(&site, &dark);
 }
 
@@ -402,7 +402,7 @@ fn a_log_that_release_0_3_filled_takes_rotations_and_is_compacted() {
     site.must("olga", Action::SsoSet { provider: provider(), keys: vec![example::key(SIGNING)] }, &[OLGA]);
     let sets = [2, 30].map(|first| new_keys((first..first + 24).map(example::key).collect()));
     let report = |site: &mut Site, level| {
-        FETCHERS.iter().for_each(|seed| site.report(*seed, |report| report.level = level));
+        (FIRST..=FIRST + 3).for_each(|seed| site.report(seed, |report| report.level = level));
     };
     let rises = |site: &Site, uptime| site.state.should_drop_history(&site.board, Millis(uptime), site.now);
     report(&mut site, 4);
