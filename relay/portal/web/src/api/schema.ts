@@ -873,6 +873,25 @@ export interface components {
             /** @description The envelopes of at most 200 charters, as JSON text. */
             charters: string[];
         };
+        /** @description Stores a checkpoint: a person's word for which entries of a fleet log are in force. */
+        FleetCheckpoint: {
+            /** @description Its envelope, as JSON text. */
+            checkpoint: string;
+        };
+        /** @description A checkpoint with a page of the entries that it names. */
+        FleetCheckpointView: {
+            /** @description Its envelope, as JSON text; null if the relay has none that suits the session's key. */
+            checkpoint?: string | null;
+            /** @description The envelopes of its entries from the requested sequence number on, as JSON text. */
+            entries: string[];
+            /** @description Whether it names further entries. */
+            more: boolean;
+            /**
+             * Format: int32
+             * @description Version of this document: 1.
+             */
+            v: number;
+        };
         /** @description A page of a fleet log. */
         FleetLogView: {
             /** @description The envelopes from the requested sequence number on, as JSON text. */
@@ -887,6 +906,18 @@ export interface components {
              * @description Version of this document: 1.
              */
             v: number;
+        };
+        /** @description What a piece needs if archived entries are missing. The last piece has no entries, but `checkpoint` and `live`. */
+        FleetPartialLog: {
+            /**
+             * Format: int64
+             * @description The sequence number of the last entry of the piece before. With 0, the relay discards earlier pieces.
+             */
+            after: number;
+            /** @description The envelope of a checkpoint of the log's last entry by an owner of all sites, as JSON text. */
+            checkpoint?: string | null;
+            /** @description The sequence numbers of the entries that the checkpoint names. */
+            live: number[];
         };
         /** @description What an order holds for each site. */
         FleetPartsView: {
@@ -941,6 +972,7 @@ export interface components {
             entries: string[];
             /** @description The digest of that entry. */
             head: string;
+            partial?: components["schemas"]["FleetPartialLog"] | null;
             /**
              * @description The envelope of a login, as JSON text, by a key of the org that owns all sites after that entry. Its nonce is the
              *     SHA-256 of the text `qb-fleet-restore ORG FLEET HEAD`, with both digests in full.
@@ -1630,6 +1662,48 @@ export interface components {
             words: string;
             work: components["schemas"]["WorkView"] | null;
         };
+        /** @description What a node reports about its volumes. */
+        NodeVolumesView: {
+            /**
+             * @description Its cluster.
+             * @default
+             */
+            cluster: string;
+            /**
+             * @description The digests of the `backup.volumes` and the `cluster.backup` that were the newest then.
+             * @default []
+             */
+            follows: string[];
+            /**
+             * @description The node's name.
+             * @default
+             */
+            host: string;
+            /**
+             * @description What failed that is not about one volume.
+             * @default []
+             */
+            problems: string[];
+            /** @default null */
+            restore: components["schemas"]["VolumeRestoreView"] | null;
+            /**
+             * Format: int64
+             * @description When the backup began that runs now.
+             * @default null
+             */
+            running_since: number | null;
+            /**
+             * Format: int64
+             * @description When its last finished backup began.
+             * @default null
+             */
+            taken: number | null;
+            /**
+             * @description Its volumes. One control plane node also lists those that no node can back up.
+             * @default []
+             */
+            volumes: components["schemas"]["VolumeView"][];
+        };
         /** @description A key of an org. */
         OrgMemberView: {
             /** @description The public key. */
@@ -2172,6 +2246,19 @@ export interface components {
             state: string;
             /** @description The current step, or why it failed and what helps; empty at its end. */
             text: string;
+        };
+        /** @description The restic repository of one node. */
+        RepositoryView: {
+            /** @description That node's cluster. */
+            cluster: string;
+            /** @description The node that wrote it; empty if its password file is missing. */
+            host: string;
+            /** @description The name of its folder. */
+            name: string;
+            /** @description Where it is: `target NAME` or `node NAME`. */
+            places: string[];
+            /** @description Its password, sealed to the keys that open the site's backups, in base64. Places may have different versions. */
+            sealed_passwords: string[];
         };
         /** @description What `site.restore` would do with the uploaded backup. */
         RestoreView: {
@@ -2746,6 +2833,52 @@ export interface components {
              */
             received: number;
         };
+        /** @description The backups of a site's volumes. */
+        VolumeBackupsView: {
+            /** @description The clusters whose volumes are backed up. */
+            enabled: string[];
+            /** @description Their nodes, and those that restore volumes. */
+            nodes: components["schemas"]["NodeVolumesView"][];
+            /** @description The repositories at targets and on machines, also those of lost machines and of other sites. */
+            repositories: components["schemas"]["RepositoryView"][];
+            /** @description The targets and machines that could not be asked, each with the reason. */
+            unknown: string[];
+            /**
+             * Format: int32
+             * @description Version of this document: 1.
+             */
+            v: number;
+        };
+        /** @description A volume's newest backup at one place. */
+        VolumeCopyView: {
+            /** @description `target NAME` or `node NAME`. */
+            place: string;
+            /**
+             * Format: int64
+             * @description When it was taken.
+             */
+            taken: number;
+        };
+        /** @description A restore of volumes on a node. */
+        VolumeRestoreView: {
+            /** @description What failed. */
+            errors: string[];
+            /** @description The digest of the intent that ordered it. */
+            intent: string;
+            /** @description Whether it has ended. */
+            is_done: boolean;
+            /** @description What was restored, and what was left out. */
+            lines: string[];
+        };
+        /** @description The backups of one volume. */
+        VolumeView: {
+            /** @description `NAMESPACE/NAME` of its claim. */
+            claim: string;
+            /** @description Its newest backup at each place. */
+            copies: components["schemas"]["VolumeCopyView"][];
+            /** @description Why its last backup did not reach every place. */
+            problem?: string | null;
+        };
         /** @description Signature of a voter. */
         VoterSignature: {
             /** @description The voter's key. */
@@ -2922,7 +3055,10 @@ export type Finding = components['schemas']['Finding'];
 export type FleetAppend = components['schemas']['FleetAppend'];
 export type FleetBundleView = components['schemas']['FleetBundleView'];
 export type FleetCharters = components['schemas']['FleetCharters'];
+export type FleetCheckpoint = components['schemas']['FleetCheckpoint'];
+export type FleetCheckpointView = components['schemas']['FleetCheckpointView'];
 export type FleetLogView = components['schemas']['FleetLogView'];
+export type FleetPartialLog = components['schemas']['FleetPartialLog'];
 export type FleetPartsView = components['schemas']['FleetPartsView'];
 export type FleetPendingView = components['schemas']['FleetPendingView'];
 export type FleetProofsRequest = components['schemas']['FleetProofsRequest'];
@@ -2971,6 +3107,7 @@ export type NodeState = components['schemas']['NodeState'];
 export type NodeUpgradeState = components['schemas']['NodeUpgradeState'];
 export type NodeUpgradeView = components['schemas']['NodeUpgradeView'];
 export type NodeView = components['schemas']['NodeView'];
+export type NodeVolumesView = components['schemas']['NodeVolumesView'];
 export type OrgMemberView = components['schemas']['OrgMemberView'];
 export type OrgRole = components['schemas']['OrgRole'];
 export type OrgSiteView = components['schemas']['OrgSiteView'];
@@ -3007,6 +3144,7 @@ export type RegistryView = components['schemas']['RegistryView'];
 export type RelayChannelView = components['schemas']['RelayChannelView'];
 export type RelayView = components['schemas']['RelayView'];
 export type ReplacementView = components['schemas']['ReplacementView'];
+export type RepositoryView = components['schemas']['RepositoryView'];
 export type RestoreView = components['schemas']['RestoreView'];
 export type Role = components['schemas']['Role'];
 export type RoleRequest = components['schemas']['RoleRequest'];
@@ -3036,6 +3174,10 @@ export type TroubleView = components['schemas']['TroubleView'];
 export type UpdatesView = components['schemas']['UpdatesView'];
 export type UpkeepView = components['schemas']['UpkeepView'];
 export type UploadView = components['schemas']['UploadView'];
+export type VolumeBackupsView = components['schemas']['VolumeBackupsView'];
+export type VolumeCopyView = components['schemas']['VolumeCopyView'];
+export type VolumeRestoreView = components['schemas']['VolumeRestoreView'];
+export type VolumeView = components['schemas']['VolumeView'];
 export type VoterSignature = components['schemas']['VoterSignature'];
 export type VoterView = components['schemas']['VoterView'];
 export type WaitingOn = components['schemas']['WaitingOn'];

@@ -93,6 +93,8 @@ export interface Actions {
   'backup.target.set': { name: string; url: string; region: string; trust: string[]; kib_per_s: number; lock_days: number; writers: Holder[] };
   'backup.target.remove': { name: string };
   'backup.delete': { cluster: string; taken_ms: number };
+  'backup.volumes': { cluster: string; enabled: boolean; neighbours: number; kib_per_s: number };
+  'backup.volumes.restore': { cluster: string; node: string; repository: string; password: string[]; claims: string; until_ms: number | null; replace: boolean };
   'admin.add': { admin: string; name: string; role: Role; keys: NewKey[] };
   'admin.remove': { admin: string; reason: RevokeReason };
   'admin.role': { admin: string; role: Role };
@@ -134,7 +136,7 @@ export interface Actions {
 
 export const PORTAL_SET: readonly ActionName[] = ['cluster.attach', 'cluster.create', 'cluster.detach', 'node.authorize', 'node.label'];
 export const BROWSER_SET: readonly ActionName[] = ['cluster.attach', 'cluster.create', 'cluster.detach', 'node.authorize', 'node.label', 'alert.acknowledge', 'alert.silence', 'alert.threshold', 'alert.unsilence', 'heal.pause'];
-export const BY_QUORUM: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'agent.upgrade', 'alert.channel.remove', 'alert.channel.set', 'backup.delete', 'backup.schedule', 'backup.target.remove', 'backup.target.set', 'bundle.floor', 'cluster.adopt', 'cluster.ca.pause', 'cluster.ca.rotate', 'cluster.delete', 'cluster.grant', 'cluster.manage', 'cluster.release', 'cluster.restore', 'drain.set', 'fleet.join', 'fleet.label', 'fleet.leave', 'fleet.limit', 'heal.etcd', 'heal.set', 'intent.release', 'key.add', 'key.review', 'key.revoke', 'maintenance.set', 'node.ntp', 'policy.set', 'portal.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'shell.set', 'site.recover', 'site.restore', 'site.resume', 'sso.keys', 'sso.remove', 'sso.revoke', 'sso.rotate', 'sso.set', 'time.assert', 'time.reset', 'trust.compact'];
+export const BY_QUORUM: readonly ActionName[] = ['admin.add', 'admin.remove', 'admin.role', 'agent.upgrade', 'alert.channel.remove', 'alert.channel.set', 'backup.delete', 'backup.schedule', 'backup.target.remove', 'backup.target.set', 'backup.volumes', 'backup.volumes.restore', 'bundle.floor', 'cluster.adopt', 'cluster.ca.pause', 'cluster.ca.rotate', 'cluster.delete', 'cluster.grant', 'cluster.manage', 'cluster.release', 'cluster.restore', 'drain.set', 'fleet.join', 'fleet.label', 'fleet.leave', 'fleet.limit', 'heal.etcd', 'heal.set', 'intent.release', 'key.add', 'key.review', 'key.revoke', 'maintenance.set', 'node.ntp', 'policy.set', 'portal.set', 'publisher.add', 'publisher.remove', 'recovery.set', 'relay.add', 'relay.register', 'relay.remove', 'shell.set', 'site.recover', 'site.restore', 'site.resume', 'sso.keys', 'sso.remove', 'sso.revoke', 'sso.rotate', 'sso.set', 'time.assert', 'time.reset', 'trust.compact'];
 
 export const DEFAULT_THRESHOLDS: Record<string, Thresholds & { unit: string }> = {
   'disk-nearly-full': { warning: 90, critical: 95, unit: "percent of the disk in use" },
@@ -182,4 +184,5 @@ export const DEFAULT_THRESHOLDS: Record<string, Thresholds & { unit: string }> =
   'site-nearly-full': { warning: 80, critical: 95, unit: "percent of the site's room in use" },
   'door-certificate-expires': { warning: 90, critical: 98, unit: "percent of the lifetime of `api_certificate` elapsed" },
   'feature-level-rises': { warning: 50, critical: null, unit: "percent of the history at which the site rises to feature level 4" },
+  'volumes-not-backed-up': { warning: 1, critical: null, unit: "problems with the backups of volumes" },
 };
