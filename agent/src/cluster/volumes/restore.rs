@@ -152,7 +152,7 @@ impl Volumes {
             match self.ask_to_bind(order, (*cites, claim.clone(), ClaimStep::RestartPods)).await {
                 Ok(lines) => view.lines.extend(lines),
                 Err(why) => {
-                    view.errors.push(format!("the pods of {} may still use the old data: {why}", claim.name))
+                    view.errors.push(format!("the pods of {} may still use the old data: {why}", claim.name));
                 }
             }
         }
