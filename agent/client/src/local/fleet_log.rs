@@ -53,6 +53,19 @@ pub fn extend(
     Ok(())
 }
 
+/// The unverified entries that were archived from the copy at `path`. A file of another name is an export, and has none.
+///
+/// # Errors
+/// The archive cannot be read.
+pub fn archived_beside(path: &Path) -> Result<Vec<SignedEntry>, Error> {
+    let archive = path.with_file_name(ARCHIVE);
+    if !path.ends_with(LOG) || !archive.exists() {
+        return Ok(Vec::new());
+    }
+    let text = files::read_text(&archive, LOG_BYTES)?;
+    Ok(text.lines().filter_map(|line| SignedEntry::parse(line.as_bytes()).ok()).collect())
+}
+
 impl FleetConfig {
     fn damaged(&self, path: &Path, why: impl std::fmt::Display) -> Error {
         self.with_remedy(Error::failed(format!("The file {} is damaged: {why}.", path.display())))
@@ -129,15 +142,8 @@ impl FleetConfig {
     /// # Errors
     /// The archive cannot be read, or see [`FleetLog::with_history`].
     pub fn with_archive(&self, paths: &Paths, log: &FleetLog) -> Result<FleetLog, Error> {
-        let path = self.folder(paths).join(ARCHIVE);
-        if !path.exists() {
-            return Ok(log.clone());
-        }
-        let text = files::read_text(&path, LOG_BYTES)?;
-        let entries =
-            Vec::from_iter(text.lines().filter_map(|line| SignedEntry::parse(line.as_bytes()).ok()));
-        drop(text);
-        log.with_history(&entries).map_err(|why| self.damaged(&self.folder(paths).join(LOG), why))
+        let path = self.folder(paths).join(LOG);
+        log.with_history(&archived_beside(&path)?).map_err(|why| self.damaged(&path, why))
     }
 
     /// Replaces the copy by a log that was verified from its first entry on, so that it no longer rests on a checkpoint.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use qb_client::local::fleet_log::to_lines;
+use qb_client::local::fleet_log::{archived_beside, to_lines};
 use qb_model::fleet::log::{FleetLog, Retention};
 use serde_json::json;
 
@@ -28,16 +28,17 @@ pub struct AuditArgs {
     file: Option<PathBuf>,
 }
 
-/// Reads and verifies a log that was saved to a file. It may lack archived entries.
+/// Reads and verifies a log that was saved to a file, with the archive beside it. It may lack archived entries.
 pub(super) fn read(path: &Path) -> Result<FleetLog, CliError> {
     let text = files::read_text(path, LOG_BYTES)?;
+    let archived = archived_beside(path)?;
     let verify = |first: FleetLog| match FleetLog::resume(first.id(), text.trim_end().lines()) {
         // No computer archives one of the newest entries.
         Ok(log)
             if log.complete_from() == 0
                 || log.head().seq + 1 - log.complete_from() >= Retention::USUAL.tail =>
         {
-            Ok(log)
+            log.with_history(&archived)
         }
         _ => FleetLog::replay(first.id(), text.trim_end().lines()),
     };

@@ -81,7 +81,7 @@ pub enum OrderCommand {
 
 pub(super) async fn run(fleet: &mut FleetSession<'_>, verb: OrderCommand) -> Result<(), CliError> {
     match verb {
-        OrderCommand::List => {}
+        OrderCommand::List => fleet.read_history(0).await?,
         // What came after the order decides where it is repeated.
         OrderCommand::Retry { order } => fleet.read_history(order).await?,
         OrderCommand::Show { order }
@@ -214,14 +214,7 @@ async fn list(fleet: &mut FleetSession<'_>) -> Result<(), CliError> {
         &table,
         items,
         "The fleet has no order. Add --sites or --all-sites to a command to sign one.",
-    )?;
-    if log.complete_from() > 0 {
-        fleet
-            .ctx
-            .out
-            .hint("Orders that have expired or were replaced are archived. To list all: qb fleet audit");
-    }
-    Ok(())
+    )
 }
 
 async fn show(fleet: &mut FleetSession<'_>, seq: u64) -> Result<(), CliError> {
