@@ -211,6 +211,21 @@ impl Relay {
         })
     }
 
+    /// Waits until it has stored at least so many entries of each site's trust log.
+    ///
+    /// # Errors
+    /// Time is over.
+    pub fn await_trust_logs(&self, entries: usize, limit: Duration) -> Result<()> {
+        let flags = rusqlite::OpenFlags::SQLITE_OPEN_READ_ONLY;
+        let database = rusqlite::Connection::open_with_flags(self.state.join("relay.sqlite"), flags)?;
+        let sql = "SELECT min(n) FROM (SELECT count(*) AS n FROM trust GROUP BY site)";
+        eventually(limit, "the relay has the trust logs of all sites", || {
+            let shortest: u32 = database.query_row(sql, [], |row| row.get(0))?;
+            ensure!(shortest as usize >= entries, "one has {shortest} of {entries} entries");
+            Ok(())
+        })
+    }
+
     /// Restarts it as if the site had gone offline before it read any view, or any audit record after this one.
     ///
     /// # Errors

@@ -265,6 +265,9 @@ pub(crate) fn make(calendar: Calendar, sites: usize, binaries: &Binaries, dir: &
     agents.start()?;
     let Log { log, session } = &acme.log;
     crowd.join(log, &session.1, FLEET_NAME)?;
+    // A site reports before it has the fleet's people, and those are what makes it costly for the relay.
+    let people = log.entries().iter().filter(|signed| signed.entry().body.is_people()).count();
+    relay.await_trust_logs(people, Duration::from_secs(120 + 10 * sites as u64))?;
     let qb = Qb { config: laptop.join("config.toml"), ..agents.qb.clone() };
     age::use_fleet(dir, &log.id().to_string(), &qb, &relay)?;
     await_reports(&qb, sites).inspect_err(|_| eprintln!("{}{}", agents.tails(15), relay.tail(15)))?;
