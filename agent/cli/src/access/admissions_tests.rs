@@ -93,7 +93,7 @@ fn a_door_cannot_name_a_node_of_its_own() {
     assert!(refused(&AccessView { trust: Vec::new(), ..view() }, good.clone()).starts_with("intent 4: "));
     let mut invented = view();
     invented.trust[0] = line(3, "olga", JON, authorizing(20));
-    assert!(refused(&invented, good).starts_with("entry 3 of the trust log: "));
+    assert!(refused(&invented, good).starts_with("trust log: entry 0 (audit index 3): "));
     assert!(refused(&view(), line(4, "olga", 9, authorizing(21))).starts_with("intent 4: "));
     assert!(refused(&view(), line(2, "jon", JON, authorizing(21))).starts_with("intent 2: "));
     assert_eq!(

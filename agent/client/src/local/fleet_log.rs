@@ -72,8 +72,8 @@ impl FleetConfig {
     }
 
     fn with_remedy(&self, error: Error) -> Error {
-        error
-            .remedy(format!("qb fleet forget {}\nqb fleet use {} --relay {}", self.name, self.id, self.relay))
+        let (name, id, url) = (&self.name, &self.id, &self.relay);
+        error.remedy(format!("qb fleet forget {name}\nqb fleet use {id} --relay {url}"))
     }
 
     /// Reads and verifies the entries in force. A whole log, as release 0.3 stored it, is compacted on the way.

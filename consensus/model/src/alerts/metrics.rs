@@ -259,7 +259,7 @@ table! {
     LevelRises "feature-level-rises", Qb, Site, from 50, critical None, hold 0, "percent of the history at which the site rises to feature level 4",
         "has VALUE % of the history at which it rises to feature level 4 by itself",
         "The site then drops archived audit records and old keys of its identity provider from its state. Afterwards no node can return to 0.3, and `qb` 0.3 signs nothing for the site. Upgrade the relay and every `qb`, also in pipelines.",
-        "qb --version";
+        "qb site status";
     VolumesNotBackedUp "volumes-not-backed-up", Kubernetes, Node, from 1, critical None, hold 300, "problems with the backups of volumes",
         "cannot back up all volumes: DETAIL",
         "If the machine is lost, so is what changed in these volumes since their last backup. qb keeps retrying. To leave a claim out, annotate it with `backup.qb.io/exclude=true`.",
