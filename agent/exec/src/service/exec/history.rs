@@ -18,8 +18,9 @@ use crate::kubernetes::control_plane::ControlPlane;
 use crate::security::access::{CitedIntent, TrustGrounds};
 
 const FILE: &str = "history.json";
-/// Bytes of the file: many labels on each of 256 members.
-const FILE_BYTES: u64 = 64 * 1024 * 1024;
+/// The file is read at any size. Only the executor writes it, and the way out of a limit would be to forget its guards
+/// against replay.
+const FILE_BYTES: u64 = u64::MAX;
 
 fn path(owner: Owner<'_>) -> Result<RelPath, String> {
     let path = match owner {
