@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use qb_model::action::{Action, KeyClass, RevokeReason, Role};
+use qb_model::command::{Command, FleetCommand};
 use qb_model::dsse::Signer as _;
 use qb_model::fleet::checkpoint::{Checkpoint, SignedCheckpoint};
 use qb_model::fleet::entry::{Binding, Body, Change, ListedSite, SignedEntry};
@@ -77,8 +78,23 @@ impl Aging {
         Some(SignedCheckpoint::parse(&envelope.to_bytes()).unwrap())
     }
 
+    /// The relay leaves out the first archived entry that the site lacks. The site does not get past it.
+    fn skip_an_entry(&self) {
+        let mut want = self.f.site.state.fleet_want().unwrap();
+        let Some((_, skipped)) = self.archive.range(want.head.seq + 1..).next() else { return };
+        want.head = skipped.head();
+        let lie = Offer::with_archive(&want, &self.relay, &self.archive, &self.f.results, &mut |_| None);
+        let mut site = self.f.site.clone();
+        for piece in lie.unwrap().split() {
+            site.propose(Command::Fleet(FleetCommand::Offer(piece)));
+        }
+        assert!(site.state.fleet_want().unwrap().head.seq < want.head.seq);
+    }
+
     /// The site gets what it lacks, a few archived entries at a time.
     fn come_back(&mut self) {
+        self.f.check_snapshot();
+        self.skip_an_entry();
         loop {
             let want = self.f.site.state.fleet_want().unwrap();
             let batch = self.archive.range(want.head.seq + 1..).take(5).map(|(seq, it)| (*seq, it.clone()));

@@ -25,7 +25,7 @@ fn rotation(seed: u8) -> Action {
 }
 
 /// Lets the provider rotate every six hours, and returns the seed of its last key.
-fn rotate(site: &mut Site, times: usize) -> u8 {
+pub(super) fn rotate(site: &mut Site, times: usize) -> u8 {
     let mut seed = 0;
     for _ in 0..times {
         site.wait(6 * HOUR);
@@ -35,7 +35,7 @@ fn rotate(site: &mut Site, times: usize) -> u8 {
     seed
 }
 
-fn login(site: &Site, signing: u8) -> Login {
+pub(super) fn login(site: &Site, signing: u8) -> Login {
     Login::of(site, ANA, &example::token(signing, &claims("ana", "k8s-ops", ANA, None, site.now)))
 }
 
@@ -43,7 +43,7 @@ fn hire(site: &mut Site, admin: &str, role: Role, seed: u8) {
     site.must("olga", add(admin, role, vec![new_key(seed, KeyClass::Cli)]), &[OLGA]);
 }
 
-fn guests_come_and_go(site: &mut Site, times: usize) {
+pub(super) fn guests_come_and_go(site: &mut Site, times: usize) {
     for _ in 0..times {
         hire(site, "guest", Role::Operator, GUEST);
         site.must("olga", remove("guest"), &[OLGA]);
@@ -54,7 +54,7 @@ fn compaction(site: &Site) -> Action {
     Action::TrustCompact { summary: site.state.trust().summary_digest() }
 }
 
-fn compact(site: &mut Site) {
+pub(super) fn compact(site: &mut Site) {
     site.must("olga", compaction(site), &[OLGA]);
 }
 
@@ -63,7 +63,7 @@ fn bytes(site: &Site) -> usize {
 }
 
 /// A new computer, an auditor, and a node and an executor that were dark since `dark`, all accept the site.
-fn assert_accepted(site: &Site, dark: &SiteState) {
+pub(super) fn assert_accepted(site: &Site, dark: &SiteState) {
     let trust = site.state.trust();
     let (charter_bytes, log) = (trust.charter().to_vec(), trust.log().to_vec());
     let proof = Proof {
@@ -77,14 +77,17 @@ fn assert_accepted(site: &Site, dark: &SiteState) {
     };
     assert_eq!(Attestation::from(&proof).decode().unwrap().trust, trust.log());
     assert!(VerifiedSite::from_state(&site.state).unwrap().trust == *trust);
-    assert_eq!(verify_chain(site.id(), &charter(), &records(site)).unwrap().trust_head, trust.head());
+    // Otherwise the auditor needs the archive.
+    if site.state.audit()[0].index == 1 {
+        assert_eq!(verify_chain(site.id(), &charter(), &records(site)).unwrap().trust_head, trust.head());
+    }
     assert!(SiteState::from_snapshot(&site.state.to_snapshot(), dark).unwrap() == site.state);
     let seen = dark.trust();
     assert!(trusted(trust.charter(), trust.log(), site.id(), &seen.head()).unwrap().extends(seen));
 }
 
 /// What a door would make of the entry at this position, to hide it.
-fn hidden(log: &[TrustEntry], at: usize) -> Vec<TrustEntry> {
+pub(super) fn hidden(log: &[TrustEntry], at: usize) -> Vec<TrustEntry> {
     let mut log = log.to_vec();
     let piece = format!("dropped change {} ", log[at].digest);
     log[at].envelope = piece.into_bytes();
@@ -435,7 +438,16 @@ fn a_log_that_release_0_3_filled_takes_rotations_and_is_compacted() {
         }
     }
     rotate(&mut site, 1);
+    let warns = |site: &Site| {
+        crate::alerts::Watch::of(site.clone())
+            .kept
+            .list()
+            .iter()
+            .any(|it| it.rule.word() == "trust-log-nearly-full")
+    };
+    assert!(warns(&site));
     compact(&mut site);
+    assert!(!warns(&site));
     assert!(bytes(&site) < qb_model::limits::TRUST_BYTES / 8, "{}", bytes(&site));
     site.must("olga", guest, &[OLGA]);
     assert!(SiteState::from_snapshot(&site.state.to_snapshot(), &dark).unwrap() == site.state);

@@ -1,5 +1,6 @@
 //! Single sign-on: which tokens count, what their people may sign, and who may replace the provider's keys.
 
+mod aging;
 mod dropping;
 mod golden;
 mod keys;
