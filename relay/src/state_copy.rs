@@ -59,8 +59,16 @@ impl StateCopier {
         let oldest = fetch_audit(site, 1, 1).await?.records.pop();
         let Some(oldest) = oldest.filter(|record| !is_whole_beginning(record)) else { return Ok(()) };
         let id = site.id();
-        let file = request::download(site, paths::state(&id.to_string()), STATE_COPY_BYTES).await?;
-        let bytes = request::collect(file, STATE_COPY_BYTES).await?;
+        let download = async {
+            let file = request::download(site, paths::state(&id.to_string()), STATE_COPY_BYTES).await?;
+            request::collect(file, STATE_COPY_BYTES).await
+        };
+        let bytes = download.await.inspect_err(|problem| {
+            tracing::warn!(site = %site.name, "cannot copy the site's signed state, which new computers need while it is offline: {}", problem.detail);
+        })?;
+        if bytes.len() > STATE_COPY_BYTES / 5 * 4 {
+            tracing::warn!(site = %site.name, bytes = bytes.len(), limit = STATE_COPY_BYTES, "the site's signed state is nearly too large to copy; remove add-ons and clusters that it does not need");
+        }
         let verify = move || {
             let (state, signed) = backup::read_state(id, &bytes).map_err(|error| error.to_string())?;
             Ok::<_, String>((bytes, state.chain_head().0, signed.voters.digest))
