@@ -231,8 +231,12 @@ async fn a_full_log_takes_a_removal_and_the_operator_removes_a_fleet() {
     let (entry, parts, _) = fleet.rollout(&lyon, &nice);
     assert_eq!(fleet.send(&entry, Some(&parts)).await.code(), "busy");
     fleet.append(remove_sam()).await;
+    relay.configure("[quota]\nfleet_mib = 1");
+    relay.ok("reload").await;
+    let (entry, parts, _) = fleet.rollout(&lyon, &nice);
+    fleet.append_signed(&entry, Some(&parts)).await;
 
-    assert_eq!(relay.json("fleet list").await[0]["entries"], 5);
+    assert_eq!(relay.json("fleet list").await[0]["entries"], 6);
     relay.fails(&format!("fleet remove {}", fleet.log.id()), "still has sites").await;
     relay.ok(&format!("fleet remove --force {}", fleet.log.id())).await;
     assert_eq!(relay.json("fleet list").await, json!([]));

@@ -1,6 +1,9 @@
 //! What runs out over the years is announced, and has a way out.
 
 use anyhow::{Result, ensure};
+use qb_client::Context;
+use qb_model::action::Role;
+use qb_model::fleet::entry::{Binding, Body, Change};
 use qb_tests::wait::eventually;
 use serde_json::Value;
 
@@ -31,6 +34,48 @@ fn a_pipelines_key_is_announced_before_it_expires() {
             r#"qb --site lyon admin add-key ci --class automation --expires 90d -y -- "$(qb key export-public next)""#,
         )?;
         firing(fleet, "key-expires", 0).map(drop)
+    });
+}
+
+/// Gives `bob` other roles, with selectors of 12 KiB, until so many percent of the room for people are used or a change is
+/// refused.
+fn change_roles(fleet: &Fleet, percent: u64) -> Result<()> {
+    let context = Context::open(Some(&fleet.qb.config))?;
+    tokio::runtime::Runtime::new()?.block_on(async {
+        let mut session = context.fleet().await?;
+        while session.log.people().room_used() < percent {
+            let values = Vec::from_iter((0..32).map(|value| format!("v{value:060}"))).join(",");
+            let binding = |number: u8| {
+                let sites = format!("k{}-{number} in ({values})", session.log.head().seq).parse()?;
+                Ok(Binding { role: Role::Operator, sites })
+            };
+            let roles = (0..6).map(binding).collect::<Result<_>>()?;
+            session.append(Body::People(Change::Roles { admin: "bob".parse()?, roles })).await?;
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn a_fleet_without_room_for_people_is_announced_and_its_site_joins_a_new_one() {
+    Fleet::test(158, |fleet| {
+        fleet.join("lyon", 1, &[])?;
+        fleet.shell(
+            r#"qb key new bob --no-passphrase
+            qb fleet admin add bob --role operator --public-key="$(qb key export-public bob)" -y"#,
+        )?;
+        change_roles(fleet, 40)?;
+        fleet.shell("fails 0 'room for changes of people' qb fleet status")?;
+        let refusal = change_roles(fleet, 101).err().map(|error| format!("{error:#}")).unwrap_or_default();
+        ensure!(refusal.contains("changes to the fleet's people"), "{refusal}");
+        fleet.shell(
+            r#"qb fleet admin remove bob --confirm bob --wait=120s
+            qb fleet leave lyon --confirm lyon -y
+            qb fleet create next --relay "$RELAY" --relay-key="$RELAY_KEY" --org acme --admin mira --key acme -y
+            qb fleet join lyon -y
+            qb fleet admin add bob --role operator --public-key="$(qb key export-public bob)" -y
+            fails 0 'confirmed by 1 site' qb node policy --consent on --all-sites -y --wait=120s"#,
+        )
     });
 }
 
