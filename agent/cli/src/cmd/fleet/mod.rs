@@ -179,7 +179,7 @@ impl FleetCommand {
             Self::Lock(_) | Self::Unlock | Self::Move(_) => true,
             Self::Admin(verb) => !matches!(verb, admin::AdminCommand::List),
             Self::Order(verb) => {
-                !matches!(verb, order::OrderCommand::List | order::OrderCommand::Show { .. })
+                !matches!(verb, order::OrderCommand::List { .. } | order::OrderCommand::Show { .. })
             }
             Self::Channel(verb) => !matches!(verb, channel::ChannelCommand::List),
             _ => false,

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::progress::{Halt, SiteProgress, State, counts, halt, progress, summary, verdict};
 use super::sign::details;
+use crate::args::Format;
 use crate::change::confirm::Confirm;
 use crate::error::CliError;
 use crate::fleet::FleetSession;
@@ -29,9 +30,16 @@ pub enum OrderCommand {
     /// List the orders, and what sites report about them
     #[command(after_help = "Examples:
   qb fleet order list
-  qb fleet order list -o json
-  qb fleet rollout list")]
-    List,
+  qb fleet order list --in-force -o json
+  qb fleet rollout list --all")]
+    List {
+        /// Also list expired and replaced orders, from the whole archive; the default with -o json, yaml, name and csv
+        #[arg(long)]
+        all: bool,
+        /// List only the newest orders and those in force, without reading the archive; the default for a table
+        #[arg(long, conflicts_with = "all")]
+        in_force: bool,
+    },
     /// Show an order at each of its sites, worst first; with --wait, once it has ended
     #[command(after_help = "Examples:
   qb fleet order show 12
@@ -81,7 +89,16 @@ pub enum OrderCommand {
 
 pub(super) async fn run(fleet: &mut FleetSession<'_>, verb: OrderCommand) -> Result<(), CliError> {
     match verb {
-        OrderCommand::List => fleet.read_history(0).await?,
+        // Scripts that were written for release 0.3 expect every order.
+        OrderCommand::List { all, in_force } => {
+            if all || !(in_force || matches!(fleet.ctx.out.format, Format::Table | Format::Wide)) {
+                fleet.read_history(0).await?;
+            } else if !in_force && fleet.log.complete_from() > 0 {
+                fleet.ctx.out.hint(
+                    "Older orders that have expired or were replaced are left out. To list them, add --all.",
+                );
+            }
+        }
         // What came after the order decides where it is repeated.
         OrderCommand::Retry { order } => fleet.read_history(order).await?,
         OrderCommand::Show { order }
@@ -94,7 +111,7 @@ pub(super) async fn run(fleet: &mut FleetSession<'_>, verb: OrderCommand) -> Res
         }
     }
     let body = match verb {
-        OrderCommand::List => return list(fleet).await,
+        OrderCommand::List { .. } => return list(fleet).await,
         OrderCommand::Show { order } => return show(fleet, order).await,
         OrderCommand::Retry { order } => return super::retry::retry(fleet, order).await,
         OrderCommand::Pause { order } => Body::Pause { order },

@@ -45,7 +45,7 @@ fn has_table(command: &Command) -> bool {
                     | FleetCommand::Audit(_)
                     | FleetCommand::Admin(AdminCommand::List)
                     | FleetCommand::Channel(ChannelCommand::List)
-                    | FleetCommand::Order(OrderCommand::List | OrderCommand::Show { .. })
+                    | FleetCommand::Order(OrderCommand::List { .. } | OrderCommand::Show { .. })
             )
         )
 }
