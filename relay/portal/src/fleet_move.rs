@@ -1,7 +1,7 @@
 //! What `qb` and relays agree on when a fleet's log goes to another relay.
 
 use qb_model::action::{Action, Role};
-use qb_model::fleet::entry::SignedEntry;
+use qb_model::fleet::entry::{FleetError, SignedEntry};
 use qb_model::fleet::log::FleetLog;
 use qb_model::fleet::step::Step;
 use qb_model::{Digest, Name, Nonce, PublicKey};
@@ -13,6 +13,17 @@ pub const SERIES: &str = "qb-fleet-move";
 /// The nonce of the login in a [`crate::view::FleetRestore`]. No door issues it as a challenge, so that login opens no session.
 pub fn restore_nonce(org: &Name, fleet: Digest, head: Digest) -> Nonce {
     Nonce(Sha256::digest(format!("qb-fleet-restore {org} {fleet} {head}")).into())
+}
+
+/// A log of the changes of people in `live` before the entry `last`, and of that entry. Its [`FleetLog::with_history`] verifies
+/// a piece of the archive that ends there, without the rest of the archive in memory.
+///
+/// # Errors
+/// `last` is not signed as it must be.
+pub fn log_until(live: &FleetLog, last: &SignedEntry) -> Result<FleetLog, FleetError> {
+    let earlier = live.entries().iter().take_while(|signed| signed.entry().seq < last.entry().seq);
+    let people = earlier.filter(|signed| signed.entry().body.is_people()).map(|signed| signed.to_bytes());
+    FleetLog::resume(live.id(), people.chain([last.to_bytes()]))
 }
 
 /// The address and key of the relay to which an entry moves its fleet. Only an owner of all sites in `log` can order that.

@@ -8,8 +8,8 @@ use qb_model::{Digest, PublicKey, SiteId};
 use crate::fleet_bundles::FleetBundles;
 use crate::site::Answer;
 use crate::view::{
-    FleetCheckpointView, FleetLogView, FleetPartsView, FleetPendingView, FleetProofView, FleetReportsView,
-    FleetView, RegisteredView, RelayChannelView,
+    FleetArchiveView, FleetCheckpointView, FleetLogView, FleetPartsView, FleetPendingView, FleetProofView,
+    FleetReportsView, FleetView, RegisteredView, RelayChannelView,
 };
 
 /// Fleets by their ids. `by` is the key of the request's session. The router calls [`Self::require_fleet_role`] before any
@@ -33,6 +33,9 @@ pub trait Fleets: FleetBundles + Send + Sync {
 
     /// Stores a [`crate::view::FleetCheckpoint`] of the log's head.
     async fn add_checkpoint(&self, fleet: Digest, request: Request) -> Answer<FleetView>;
+
+    /// Stores the entries of a [`crate::view::FleetArchive`].
+    async fn add_archived(&self, fleet: Digest, request: Request) -> Answer<FleetArchiveView>;
 
     /// Appends a [`crate::view::FleetAppend`] if it continues the log's head.
     async fn append_entry(&self, by: PublicKey, fleet: Digest, request: Request) -> Answer<FleetView>;

@@ -43,6 +43,7 @@ use crate::{bundle_pieces, fleet_bundles, openapi_payloads, router, view};
         fleets::append_entry,
         fleets::fleet_checkpoint,
         fleets::add_checkpoint,
+        fleets::add_archived,
         fleets::fleet_parts,
         fleets::pending_entries,
         fleets::propose_entry,

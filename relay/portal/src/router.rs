@@ -105,6 +105,7 @@ table! {
     post "/v1/fleets/{fleet}/log" => fleets::append_entry, Fleet(Viewer), Door;
     get "/v1/fleets/{fleet}/checkpoint" => fleets::fleet_checkpoint, Fleet(Viewer), Door;
     post "/v1/fleets/{fleet}/checkpoint" => fleets::add_checkpoint, Fleet(Viewer), Door;
+    post "/v1/fleets/{fleet}/archive" => fleets::add_archived, Fleet(Operator), Door;
     get "/v1/fleets/{fleet}/parts/{digest}" => fleets::fleet_parts, Fleet(Viewer), Door;
     get "/v1/fleets/{fleet}/pending" => fleets::pending_entries, Fleet(Viewer), Door;
     post "/v1/fleets/{fleet}/pending" => fleets::propose_entry, Fleet(Viewer), Door;

@@ -84,7 +84,9 @@ pub(super) async fn append(
     let (log, head) = (fleet.log(), signed.head());
     if fleet.has_entry(&relay.store, &log, &head).await? {
         if parts.is_some() {
-            relay.store.add_parts(prepare(relay, fleet, &log, &signed, parts).await?).await?;
+            let room = if log.is_archived(head.seq) { Room::Archive } else { Room::InForce };
+            let new = prepare(relay, fleet, &log, &signed, (parts, room)).await?;
+            relay.store.add_parts(new, room == Room::Archive).await?;
             fleet.wake_sites();
         }
         return Ok(());
@@ -106,7 +108,8 @@ pub(super) async fn append(
     if parts.is_none() && !(is_repair && is_owner) {
         require_parts(relay, fleet, &signed).await?;
     }
-    relay.store.append_entry(head.seq, prepare(relay, fleet, &log, &signed, parts).await?).await?;
+    let new = prepare(relay, fleet, &log, &signed, (parts, Room::InForce)).await?;
+    relay.store.append_entry(head.seq, new).await?;
     relay.fleet_changed(fleet.id).await?;
     if !fleet.log().contains(&head) {
         return Err(refusal(&FleetError::Conflict { head: fleet.log().head().seq }));
@@ -203,16 +206,26 @@ async fn require_parts(relay: &Relay, fleet: &LiveFleet, signed: &SignedEntry) -
     fleet.parts(&relay.store, root).await?.map(drop).ok_or_else(wrong_parts)
 }
 
+/// What new bytes of a fleet count as.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Room {
+    InForce,
+    Archive,
+}
+
 /// Refuses `added` bytes if a fleet's entries in force and their parts would then take more than `allowed_mib`, or with the
 /// archive [`FLEET_ARCHIVE_FACTOR`] times as much.
 pub(super) async fn check_quota(
     relay: &Relay,
     fleet: &LiveFleet,
-    added: usize,
+    (added, room): (usize, Room),
     allowed_mib: u64,
 ) -> Answer<()> {
     let total = relay.store.fleet_bytes(fleet.id).await? + added as u64;
-    let live = total.saturating_sub(relay.store.archived_bytes(fleet.id).await?);
+    let live = match room {
+        Room::InForce => total.saturating_sub(relay.store.archived_bytes(fleet.id).await?),
+        Room::Archive => 0,
+    };
     let needed_mib = live.max(total / FLEET_ARCHIVE_FACTOR).div_ceil(1 << 20);
     if needed_mib <= allowed_mib {
         if needed_mib > allowed_mib - allowed_mib / 5 {
@@ -232,7 +245,7 @@ async fn prepare(
     fleet: &LiveFleet,
     log: &FleetLog,
     signed: &SignedEntry,
-    parts: Option<String>,
+    (parts, room): (Option<String>, Room),
 ) -> Answer<NewEntry> {
     let envelope = log.people().without_padding(signed).to_bytes();
     let quota = relay.settings().quota(&fleet.org).fleet_mib;
@@ -247,7 +260,8 @@ async fn prepare(
         }
         _ => quota,
     };
-    check_quota(relay, fleet, envelope.len() + parts.as_ref().map_or(0, String::len), allowed_mib).await?;
+    let bytes = envelope.len() + parts.as_ref().map_or(0, String::len);
+    check_quota(relay, fleet, (bytes, room), allowed_mib).await?;
     let mut new = NewEntry { fleet: fleet.id, proposal: signed.proposal(), envelope, parts: None };
     if let Some(parts) = parts {
         let hash = move || Parts::parse(parts.as_bytes()).map(|parsed| (parsed.root(), parsed.to_bytes()));
@@ -306,7 +320,7 @@ pub(super) async fn propose(relay: &Relay, fleet: &LiveFleet, request: Request) 
             return Err(Problem::refused(code::FLEET_ENTRY, detail, "qb fleet approve"));
         }
         let merged = SignedEntry::from_envelope(merged).map_err(|why| refusal(&why))?;
-        let new = prepare(relay, fleet, &log, &merged, parts.take()).await?;
+        let new = prepare(relay, fleet, &log, &merged, (parts.take(), Room::InForce)).await?;
         if relay.store.put_pending(new, stored.map(SignedEntry::to_bytes).unwrap_or_default()).await? {
             return Ok(pending_view(&merged));
         }

@@ -2,7 +2,7 @@
 //!
 //! Appending entry by entry would not do. Its sender may not be among the people of the early entries, and for a while the
 //! relay would serve people and sites that were removed long ago. So the fleet is not served until the log is complete.
-//! Archived entries may be missing, if a checkpoint says that none of those is in force.
+//! Archived entries may be missing, if a checkpoint says that none of those is in force. `fleet_archive` takes them afterwards.
 
 use std::net::IpAddr;
 
@@ -20,7 +20,7 @@ use qb_portal::fleet_move::restore_nonce;
 use qb_portal::view::{FleetPartialLog, FleetRestore, FleetView, Problem};
 
 use super::fleet_checkpoints::refused_checkpoint;
-use super::fleet_entries::{check_quota, refusal};
+use super::fleet_entries::{Room, check_quota, refusal};
 use super::fleet_register::{find_or_create, no_member};
 use super::orgs::check_org_key;
 use super::register::refused;
@@ -142,7 +142,7 @@ pub(super) async fn restore(
         _ => None,
     };
     let bytes = entries.iter().map(|(_, entry)| entry.len()).sum::<usize>();
-    check_quota(relay, &fleet, bytes, relay.settings().quota(&org).fleet_mib).await?;
+    check_quota(relay, &fleet, (bytes, Room::InForce), relay.settings().quota(&org).fleet_mib).await?;
     relay
         .store
         .restore_entries(id, (length, entries), if is_complete { now } else { RESTORING }, checkpoint)

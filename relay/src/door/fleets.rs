@@ -7,13 +7,13 @@ use qb_model::action::Role;
 use qb_model::{Digest, PublicKey, SiteId};
 use qb_portal::access::Keys;
 use qb_portal::view::{
-    FleetCheckpoint, FleetCheckpointView, FleetLogView, FleetPartsView, FleetPendingView, FleetProofView,
-    FleetReportsView, FleetSiteView, FleetView, Problem, RegisteredView, RelayChannelView,
+    FleetArchiveView, FleetCheckpoint, FleetCheckpointView, FleetLogView, FleetPartsView, FleetPendingView,
+    FleetProofView, FleetReportsView, FleetSiteView, FleetView, Problem, RegisteredView, RelayChannelView,
 };
 use qb_portal::{Answer, Fleets, KeyRights};
 
 use super::fleet_entries::{self, text};
-use super::{RelayDoor, fleet_checkpoints, fleet_register, quota, register};
+use super::{RelayDoor, fleet_archive, fleet_checkpoints, fleet_register, quota, register};
 use crate::clock::{millis, now};
 use crate::limits::{FLEET_SMALL_BYTES, REPORTS_OVERLAP};
 
@@ -73,6 +73,11 @@ impl Fleets for RelayDoor {
         let fleet = self.relay.fleets.require(fleet)?;
         let FleetCheckpoint { checkpoint } = fleet_entries::read_json(request, FLEET_SMALL_BYTES).await?;
         fleet_checkpoints::add(&self.relay, &fleet, checkpoint).await.map(|()| fleet.view())
+    }
+
+    async fn add_archived(&self, fleet: Digest, request: Request) -> Answer<FleetArchiveView> {
+        let fleet = self.relay.fleets.require(fleet)?;
+        fleet_archive::add(&self.relay, &fleet, request).await
     }
 
     async fn append_entry(&self, by: PublicKey, fleet: Digest, request: Request) -> Answer<FleetView> {

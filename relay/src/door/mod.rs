@@ -17,6 +17,7 @@
 //! | `tunnel` | tunnels to clusters |
 //! | `register` | registration of sites |
 //! | `fleets` `fleet_entries` `fleet_register` `bundles` | what people of a fleet read, append, register and upload |
+//! | `fleet_restore` `fleet_archive` | takes a log that the relay has lost or never had, and then its archive |
 //! | `downloads` | downloads of agent packages |
 //! | `repository` | the published folder: signed repositories and `install.sh` |
 //! | `line` | tunnels through which nodes download releases |
@@ -24,6 +25,7 @@
 mod api;
 pub(crate) mod bundles;
 pub(crate) mod downloads;
+mod fleet_archive;
 mod fleet_checkpoints;
 mod fleet_entries;
 mod fleet_register;

@@ -52,7 +52,7 @@ struct Delivery {
 const UNCHECKED_TIMES: &str = "it lacks a change of people from before the log was restored, whose time this relay could not check; \
     to vouch for that change, an owner of the site runs: qb relay register";
 const ARCHIVE_GAP: &str = "the log was restored without the archived entries that follow the site's last one; \
-    an owner runs: qb fleet join SITE --again";
+    on a computer that has them, run: qb fleet repair; or to skip them, an owner runs: qb fleet join SITE --again";
 
 /// Waits for a change; for ever if there is nothing to watch.
 async fn changed<T>(watched: Option<&mut watch::Receiver<T>>) {

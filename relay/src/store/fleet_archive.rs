@@ -119,6 +119,36 @@ impl Store {
         self.write(move |db| put_live(db, &live)).await
     }
 
+    /// The number from which every entry of a fleet is stored; 0 if all are.
+    pub(crate) async fn complete_from(&self, fleet: Digest) -> Result<u64, StoreError> {
+        let sql = "SELECT coalesce(max(e.seq), 0) FROM fleet_entries e WHERE e.fleet = ?1
+                   AND NOT EXISTS (SELECT 1 FROM fleet_entries p WHERE p.fleet = e.fleet AND p.seq = e.seq - 1)";
+        self.read(move |db| db.count(sql, values![fleet])).await
+    }
+
+    /// Stores verified entries that are not in force, by their numbers. Those that are stored already stay as they are.
+    pub(crate) async fn add_archived(
+        &self,
+        fleet: Digest,
+        entries: Vec<(u64, Vec<u8>)>,
+    ) -> Result<(), StoreError> {
+        self.write(move |db| {
+            let count = "UPDATE fleets SET bytes = bytes + ?2, archived = archived + ?2 WHERE id = ?1";
+            // This locks the fleet's row, so that instances take turns.
+            db.execute(count, values![fleet, 0_usize])?;
+            let sql =
+                "INSERT INTO fleet_entries (fleet, seq, envelope) VALUES (?1, ?2, ?3) ON CONFLICT DO NOTHING";
+            let mut bytes = 0;
+            for (seq, envelope) in &entries {
+                if db.execute(sql, values![fleet, *seq, envelope])? > 0 {
+                    bytes += envelope.len();
+                }
+            }
+            db.execute(count, values![fleet, bytes]).map(drop)
+        })
+        .await
+    }
+
     /// The bytes of a fleet's archived entries and parts.
     pub(crate) async fn archived_bytes(&self, id: Digest) -> Result<u64, StoreError> {
         let sql = "SELECT coalesce(max(archived), 0) FROM fleets WHERE id = ?1";

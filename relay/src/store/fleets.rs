@@ -56,12 +56,13 @@ fn revision(row: &Row) -> Result<FleetRevision, StoreError> {
     Ok(FleetRevision { made: row.number(1)?, entries: row.number(2)?, results: row.number(3)? })
 }
 
-fn put_parts(db: &mut Db<'_>, new: &NewEntry) -> Result<(), StoreError> {
+fn put_parts(db: &mut Db<'_>, new: &NewEntry, is_archived: bool) -> Result<(), StoreError> {
     let sql = "INSERT INTO fleet_parts (fleet, root, parts) VALUES (?1, ?2, ?3) ON CONFLICT DO NOTHING";
     if let Some((root, parts)) = &new.parts
         && db.execute(sql, values![new.fleet, *root, parts])? > 0
     {
-        db.execute("UPDATE fleets SET bytes = bytes + ?2 WHERE id = ?1", values![new.fleet, parts.len()])?;
+        let sql = "UPDATE fleets SET bytes = bytes + ?2, archived = archived + ?3 WHERE id = ?1";
+        db.execute(sql, values![new.fleet, parts.len(), if is_archived { parts.len() } else { 0 }])?;
     }
     Ok(())
 }
@@ -176,7 +177,7 @@ impl Store {
     pub(crate) async fn append_entry(&self, seq: u64, new: NewEntry) -> Result<(), StoreError> {
         self.write(move |db| {
             if put_entry(db, new.fleet, seq, seq, &new.envelope)? {
-                put_parts(db, &new)?;
+                put_parts(db, &new, false)?;
                 db.execute(DISCARD, values![new.fleet, new.proposal])?;
             }
             Ok(())
@@ -185,8 +186,8 @@ impl Store {
     }
 
     /// Stores the parts of an entry that is in the log already.
-    pub(crate) async fn add_parts(&self, new: NewEntry) -> Result<(), StoreError> {
-        self.write(move |db| put_parts(db, &new)).await
+    pub(crate) async fn add_parts(&self, new: NewEntry, is_archived: bool) -> Result<(), StoreError> {
+        self.write(move |db| put_parts(db, &new, is_archived)).await
     }
 
     /// The bytes of a fleet's entries and parts, with the archived ones.
@@ -212,7 +213,7 @@ impl Store {
         let sql = "INSERT INTO fleet_pending (fleet, digest, envelope) VALUES (?1, ?2, ?3)
                    ON CONFLICT (fleet, digest) DO UPDATE SET envelope = ?3 WHERE fleet_pending.envelope = ?4";
         self.write(move |db| {
-            put_parts(db, &new)?;
+            put_parts(db, &new, false)?;
             Ok(db.execute(sql, values![new.fleet, new.proposal, &new.envelope, &previous])? > 0)
         })
         .await

@@ -5,12 +5,15 @@ use std::sync::Arc;
 use qb_model::action::{Action, FleetLimits, Recovery, RevokeReason, Role};
 use qb_model::command::{Command, FleetCommand};
 use qb_model::document::{Document as _, Login};
+use qb_model::fleet::checkpoint::Checkpoint;
 use qb_model::fleet::entry::{Body, Change, ListedSite};
-use qb_model::fleet::log::FleetLog;
+use qb_model::fleet::log::{FleetLog, Retention};
 use qb_model::fleet::sync::{Offer, Results};
 use qb_model::{Millis, Name};
 use qb_portal::fleet_move::restore_nonce;
-use qb_portal::view::{FleetRegistration, FleetReportsView, FleetRestore};
+use qb_portal::view::{
+    FleetArchive, FleetLogView, FleetPartialLog, FleetRegistration, FleetReportsView, FleetRestore,
+};
 
 use crate::agent::FakeAgent;
 use crate::client::{Client, Got, eventually};
@@ -149,6 +152,55 @@ async fn a_fleet_is_served_only_when_its_whole_log_has_arrived() {
         .await;
     world.restart().await;
     assert!(refusal(&world, &lyon).await.contains("unknown_site"));
+}
+
+#[tokio::test]
+async fn the_archive_follows_the_entries_in_force_in_pieces_that_lead_to_them() {
+    let (mut world, mut log) = (World::new().await, OldLog::new());
+    let lyon = log.site(&world, 1, "lyon");
+    for round in 0..200 {
+        log.list(&lyon);
+        if round == 30 {
+            log.append(("mira", MIRA), add_person("sam", SAM, Role::Viewer, ""));
+        }
+    }
+    let mut live = OldLog(FleetLog::new(&log.0.entries()[0].to_bytes()).unwrap());
+    for signed in &log.0.entries()[1..] {
+        live.0.append_and_compact(&signed.to_bytes(), Retention::USUAL).unwrap();
+    }
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    let mut checkpoint = Checkpoint::draft(&live.0, &public(PEOPLE, MIRA), Millis(now())).unwrap();
+    checkpoint.approve(&key(PEOPLE, MIRA));
+    let mut request = live.request(&world, ("acme", MIRA), 0..0);
+    let piece = request.restore.as_mut().unwrap();
+    piece.entries = live.0.entries()[1..].iter().map(|signed| text(signed.to_bytes())).collect();
+    piece.partial = Some(FleetPartialLog {
+        after: 0,
+        checkpoint: Some(text(checkpoint.to_bytes())),
+        live: live.0.entries().iter().map(|signed| signed.entry().seq).collect(),
+    });
+    let got = send(&world, &request).await;
+    assert_eq!(got.status, 201, "{}", got.text());
+
+    let (path, end) = (format!("/v1/fleets/{}", log.0.id()), live.0.complete_from());
+    let range = |numbers: std::ops::Range<u64>| {
+        Vec::from_iter(numbers.map(|seq| text(log.0.get(seq).unwrap().to_bytes())))
+    };
+    let add = async |world: &World, entries: Vec<String>| {
+        let body = serde_json::to_vec(&FleetArchive { entries }).unwrap();
+        Client::log_in(world, PEOPLE, MIRA).await.post(format!("{path}/archive"), body).await
+    };
+    assert_eq!(add(&world, range(2..20)).await.json()["complete_from"], end, "they lead to no stored entry");
+    let by_stranger = log.0.get(end - 1).unwrap().entry().sign(&[&key(PEOPLE, TOM)]).unwrap();
+    assert_eq!(add(&world, vec![text(by_stranger.to_bytes())]).await.code(), "fleet_entry");
+    for _ in 0..2 {
+        assert_eq!(add(&world, range(20..end)).await.json()["complete_from"], 20);
+    }
+    world.restart().await;
+    assert_eq!(add(&world, range(1..20)).await.json()["complete_from"], 0);
+    let whole: FleetLogView =
+        Client::log_in(&world, PEOPLE, MIRA).await.get(format!("{path}/log")).await.read();
+    assert_eq!(FleetLog::replay(log.0.id(), &whole.entries).unwrap(), log.0);
 }
 
 #[tokio::test]

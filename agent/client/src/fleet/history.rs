@@ -1,17 +1,19 @@
 //! Reads archived entries of a fleet's log from the relay. The chain of digests proves them, from the newest backwards.
 
 use qb_model::Millis;
-use qb_model::fleet::entry::SignedEntry;
+use qb_model::fleet::entry::{FleetError, SignedEntry};
 use qb_model::fleet::log::FleetLog;
 use qb_model::fleet::report::{OrderProgress, SiteReport};
+use qb_portal::fleet_move::log_until;
 use qb_portal::paths;
 use qb_portal::view::FleetLogView;
 
 use super::{FleetSession, ORDER_LIFE_MS};
 use crate::error::Error;
+use crate::local::fleet_archive::Archive;
 use crate::text::now;
 
-/// How many entries back one step goes, if only a time says where to stop.
+/// How many entries back one step goes, if only a time says where to stop, or the entries go to a file.
 const STEP: u64 = 512;
 
 /// The number of the oldest order that a site may not have finished.
@@ -23,16 +25,18 @@ fn oldest_open(report: Option<&SiteReport>) -> u64 {
 }
 
 impl FleetSession {
+    fn unverified_archive(&self, why: &FleetError) -> Error {
+        Error::refused(format!("The archive of fleet {} does not verify: {why}.", self.config.name))
+            .remedy("tell the relay's operator")
+    }
+
     /// `log` with the archived entries from number `from` on, or from about the time `since` on if that is later. If the
     /// relay lacks some, the observer is told, and the result has those after them.
     ///
     /// # Errors
     /// The relay cannot be reached, or an entry does not verify.
     pub async fn with_history(&self, log: &FleetLog, from: u64, since: Millis) -> Result<FleetLog, Error> {
-        let unverified = |why| {
-            Error::refused(format!("The archive of fleet {} does not verify: {why}.", self.config.name))
-                .remedy("tell the relay's operator")
-        };
+        let unverified = |why| self.unverified_archive(&why);
         let (mut oldest, mut archived) = (log.complete_from(), Vec::new());
         let mut time = log.get(oldest).map(|signed| signed.entry().issued_ms);
         while oldest > from && time >= Some(since) {
@@ -81,6 +85,30 @@ impl FleetSession {
     pub async fn read_history(&mut self, from: u64) -> Result<(), Error> {
         self.log = self.with_history(&self.log, from, Millis(0)).await?;
         Ok(())
+    }
+
+    /// Adds what this computer's archive lacks from the relay's, one verified step at a time, and opens it. After an
+    /// interruption it continues where it has stopped.
+    ///
+    /// # Errors
+    /// See [`Self::with_history`]; or the archive cannot be read or written.
+    pub async fn fetch_archive(&self) -> Result<Archive, Error> {
+        let known = self.config.open_archive(&self.ctx.paths, &self.log)?;
+        if known.complete_from() == 0 {
+            return Ok(known);
+        }
+        let mut next = Some(known.get(known.complete_from())?);
+        while let Some(last) = next {
+            let (end, from) = (last.entry().seq, last.entry().seq.saturating_sub(STEP));
+            let base = log_until(&self.log, &last).map_err(|why| self.unverified_archive(&why))?;
+            let step = self.with_history(&base, from, Millis(0)).await?;
+            let is_new = |seq: u64| seq < end && self.log.is_archived(seq);
+            let new = step.entries().iter().filter(|signed| is_new(signed.entry().seq));
+            self.config.archive(&self.ctx.paths, &Vec::from_iter(new.cloned()))?;
+            let oldest = step.complete_from();
+            next = step.get(oldest).filter(|_| (1..=from).contains(&oldest)).cloned();
+        }
+        self.config.open_archive(&self.ctx.paths, &self.log)
     }
 
     /// All entries that this computer or the relay has. If those are all, the copy no longer rests on a checkpoint.

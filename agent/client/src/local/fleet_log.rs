@@ -13,8 +13,8 @@ use qb_model::fleet::log::{FleetLog, Retention};
 use serde::{Deserialize, Serialize};
 
 use super::config::Paths;
-use super::files;
 use super::fleets::{FleetConfig, LOG_BYTES};
+use super::{files, fleet_archive};
 use crate::error::Error;
 use crate::text::now;
 
@@ -58,12 +58,19 @@ pub fn extend(
 /// # Errors
 /// The archive cannot be read.
 pub fn archived_beside(path: &Path) -> Result<Vec<SignedEntry>, Error> {
-    let archive = path.with_file_name(ARCHIVE);
-    if !path.ends_with(LOG) || !archive.exists() {
-        return Ok(Vec::new());
+    let mut archived = Vec::new();
+    if path.ends_with(LOG) {
+        fleet_archive::read_each(&path.with_file_name(ARCHIVE), |_, signed| archived.push(signed))?;
     }
-    let text = files::read_text(&archive, LOG_BYTES)?;
-    Ok(text.lines().filter_map(|line| SignedEntry::parse(line.as_bytes()).ok()).collect())
+    Ok(archived)
+}
+
+/// The text of a log. A regular file may have any size, since a whole log grows with the fleet's age.
+///
+/// # Errors
+/// It cannot be read, or is not text.
+pub fn read_text(path: &Path) -> Result<String, Error> {
+    files::read_text(path, if path.is_file() { u64::MAX } else { LOG_BYTES })
 }
 
 impl FleetConfig {
@@ -82,7 +89,7 @@ impl FleetConfig {
     /// The copy is missing or damaged. Without it, a relay could roll the log back unnoticed.
     pub fn load_log(&self, paths: &Paths) -> Result<FleetLog, Error> {
         let path = self.folder(paths).join(LOG);
-        let text = files::read_text(&path, LOG_BYTES).map_err(|error| self.with_remedy(error))?;
+        let text = read_text(&path).map_err(|error| self.with_remedy(error))?;
         let last = text.lines().next_back().and_then(|line| SignedEntry::parse(line.as_bytes()).ok());
         let is_whole =
             last.is_some_and(|last| last.entry().seq.checked_add(1) == Some(text.lines().count() as u64));

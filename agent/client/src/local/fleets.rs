@@ -26,7 +26,7 @@ const CONFIG: &str = "fleet.json";
 const CURRENT: &str = "current.txt";
 /// The longest of the first two files, in bytes.
 const CONFIG_BYTES: u64 = 4096;
-/// The longest log or file of parts, in bytes.
+/// The longest file of parts, and the longest log that is not a regular file, in bytes.
 pub const LOG_BYTES: u64 = 1 << 30;
 
 /// A fleet, and how this computer reaches it.

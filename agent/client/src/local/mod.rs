@@ -7,6 +7,7 @@ pub mod config;
 pub mod enrolment;
 pub mod external;
 pub mod files;
+pub mod fleet_archive;
 pub mod fleet_log;
 pub mod fleets;
 pub mod keyfile;

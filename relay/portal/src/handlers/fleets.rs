@@ -20,9 +20,9 @@ use crate::limits::{FLEET_BATCH, FLEET_BATCH_BYTES};
 use crate::pages::accepts;
 use crate::site::Answer;
 use crate::view::{
-    FleetAppend, FleetCharters, FleetCheckpoint, FleetCheckpointView, FleetLogView, FleetPartsView,
-    FleetPendingView, FleetProofView, FleetProofsRequest, FleetRegistration, FleetReportsView, FleetView,
-    Problem, RegisteredView, RelayChannelView,
+    FleetAppend, FleetArchive, FleetArchiveView, FleetCharters, FleetCheckpoint, FleetCheckpointView,
+    FleetLogView, FleetPartsView, FleetPendingView, FleetProofView, FleetProofsRequest, FleetRegistration,
+    FleetReportsView, FleetView, Problem, RegisteredView, RelayChannelView,
 };
 
 #[derive(Deserialize)]
@@ -127,6 +127,19 @@ pub(crate) async fn add_checkpoint(
     request: Request,
 ) -> JsonAnswer<FleetView> {
     orgs(&door)?.add_checkpoint(by.fleet()?, request).await.map(Json)
+}
+
+/// Add archived entries to a fleet log that was restored without them.
+///
+/// Send them in pieces, from the newest backwards. Repeating a request is harmless.
+#[utoipa::path(post, path = "/v1/fleets/{fleet}/archive", tag = "fleet", request_body = FleetArchive,
+    responses((status = 200, body = FleetArchiveView)))]
+pub(crate) async fn add_archived(
+    State(door): State<Arc<Door>>,
+    by: Member,
+    request: Request,
+) -> JsonAnswer<FleetArchiveView> {
+    orgs(&door)?.add_archived(by.fleet()?, request).await.map(Json)
 }
 
 /// Read what an order holds for each site.

@@ -18,7 +18,7 @@ const ROUTES: [(&str, &str, &[&str]); 7] = [
     ("get", "/v1/sites/{site}/clusters/{name}/tunnel", &["GrantPayload"]),
 ];
 /// The fields that hold an envelope, a payload or the parts of an order as text, with the schema of that content.
-const FIELDS: [(&str, &str, &str); 16] = [
+const FIELDS: [(&str, &str, &str); 17] = [
     ("Registration", "charter", "CharterPayload"),
     ("Registration", "intent", "IntentPayload"),
     ("PlanRequest", "payload", "IntentPayload"),
@@ -30,6 +30,7 @@ const FIELDS: [(&str, &str, &str); 16] = [
     ("FleetPartsView", "parts", "FleetParts"),
     ("FleetPendingView", "entry", "FleetEntryPayload"),
     ("FleetLogView", "entries", "FleetEntryPayload"),
+    ("FleetArchive", "entries", "FleetEntryPayload"),
     ("FleetCheckpoint", "checkpoint", "FleetCheckpointPayload"),
     ("FleetCheckpointView", "checkpoint", "FleetCheckpointPayload"),
     ("FleetCheckpointView", "entries", "FleetEntryPayload"),

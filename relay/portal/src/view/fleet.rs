@@ -50,6 +50,24 @@ pub struct FleetPartialLog {
     pub live: Vec<u64>,
 }
 
+/// Adds archived entries to a log that was restored without them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FleetArchive {
+    /// The envelopes of consecutive entries that end just before `complete_from` of the last response, as JSON text. Others
+    /// are ignored. Send none to learn that number.
+    pub entries: Vec<String>,
+}
+
+/// How much a relay has of a fleet log.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FleetArchiveView {
+    /// Version of this document: 1.
+    pub v: u8,
+    /// The sequence number from which it has every entry; 0 if it has the whole log.
+    pub complete_from: u64,
+}
+
 /// Stores a checkpoint: a person's word for which entries of a fleet log are in force.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

@@ -46,9 +46,9 @@ pub use download::{DownloadRequest, DownloadState, DownloadView, DownloadableVie
 pub use epoch::{FencedView, RecoveryView, RestoreView, SurvivorView};
 pub use event::{AlertView, AuditExport, AuditView, Event, HistoryView, SampleView};
 pub use fleet::{
-    FleetAppend, FleetCharters, FleetCheckpoint, FleetCheckpointView, FleetLogView, FleetPartialLog,
-    FleetPartsView, FleetPendingView, FleetProofView, FleetProofsRequest, FleetRegistration,
-    FleetReportsView, FleetRestore, FleetSiteView, FleetView, RelayChannelView,
+    FleetAppend, FleetArchive, FleetArchiveView, FleetCharters, FleetCheckpoint, FleetCheckpointView,
+    FleetLogView, FleetPartialLog, FleetPartsView, FleetPendingView, FleetProofView, FleetProofsRequest,
+    FleetRegistration, FleetReportsView, FleetRestore, FleetSiteView, FleetView, RelayChannelView,
 };
 pub use groups::{GroupNodeView, GroupsView, NodeGroupView};
 pub use inspection::{CapacityView, FailureView, NamespaceView, ServiceLogView, WarningView, WorkloadsView};

@@ -23,6 +23,11 @@ impl Fleet {
 
     /// Deploys versions from a computer. It connects anew for every tenth.
     fn deploy_versions(&self, computer: &str, versions: std::ops::Range<u32>) -> Result<()> {
+        self.deploy_padded(computer, versions, 0)
+    }
+
+    /// The same with manifests that are so many lines of 100 bytes longer.
+    fn deploy_padded(&self, computer: &str, versions: std::ops::Range<u32>, lines: usize) -> Result<()> {
         let context = Context::open(Some(&self.dir.join(computer).join("config.toml")))?;
         tokio::runtime::Runtime::new()?.block_on(async {
             let mut session = context.fleet().await?;
@@ -33,7 +38,8 @@ impl Fleet {
                 let manifest = format!(
                     "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: shop}}\ndata: {{version: \"{version}\"}}"
                 );
-                let manifest = manifest.lines().map(str::to_owned).collect();
+                let padding = std::iter::repeat_n("#".repeat(100), lines);
+                let manifest = manifest.lines().map(str::to_owned).chain(padding).collect();
                 let step = Step::Do(Action::ClusterAddonSet { cluster: "prod".parse()?, addon: "shop".parse()?, manifest });
                 let order = Order::new(Selector::all(), now().plus(180 * DAY_MS), vec![step]);
                 session.append(Body::Order(Box::new(order))).await?;
@@ -99,6 +105,40 @@ fn a_new_computer_reads_what_is_in_force_and_the_rest_is_archived() {
         fleet.repair_from(".")?;
         fleet.on_computers("at fourth fleet audit >/dev/null")?;
         comes_back(fleet)
+    });
+}
+
+#[test]
+fn a_log_of_twice_the_quota_is_rebuilt_and_moved_from_new_computers() {
+    const QUOTA: &str = "[quota]\nfleet_mib = 2\n";
+    Fleet::test(157, |fleet| {
+        fleet.relay.restart_with_settings(QUOTA)?;
+        with_dark_site(fleet)?;
+        fleet.deploy_padded(".", 0..720, 40)?;
+        fleet.on_computers(
+            r#"qb fleet show | sed -n 's/^id  *//p' >id; new late acme
+            test $(cat fleets/acme/log.jsonl fleets/acme/archive.jsonl | wc -c) -gt 4194304
+            fails 0 'add --all' qb fleet order list
+            test $(qb fleet order list --in-force -o name | wc -l) -lt 220"#,
+        )?;
+
+        // The fleet works without its archive, and another computer adds that later.
+        fleet.repair_from("late")?;
+        fleet.on_computers(
+            "fails 0 'lack archived entries' at late fleet repair --no-wait
+            fails 0 'gets the archived entries' qb fleet repair --no-wait
+            if grep 'lack archived entries' said; then exit 1; fi",
+        )?;
+        comes_back(fleet)?;
+
+        let (mut second, variables) = fleet.second_relay()?;
+        second.restart_with_settings(QUOTA)?;
+        fleet.on_computers(&format!(
+            r#"{variables}; new mover acme
+            fails 0 'no longer needs' at mover fleet move $NEW --relay-key="$NEW_KEY" -y
+            RELAY=$NEW; new auditor acme
+            at auditor fleet audit -o name >entries; test $(wc -l <entries) -gt 720"#
+        ))
     });
 }
 

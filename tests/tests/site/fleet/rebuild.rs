@@ -40,7 +40,7 @@ impl Fleet {
     }
 
     /// Starts another relay. Returns it with a line of shell that sets `$NEW` and `$NEW_KEY`.
-    fn second_relay(&self) -> Result<(Relay, String)> {
+    pub(super) fn second_relay(&self) -> Result<(Relay, String)> {
         let relay = Relay::open(&self.dir.join("second"), 19_700 + u16::from(self.net), &self.binaries)?;
         let variables = format!("NEW={} NEW_KEY={}", relay.url(), relay.key);
         Ok((relay, variables))

@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use qb_client::local::fleet_log::{archived_beside, to_lines};
+use qb_client::local::fleet_log::{archived_beside, read_text, to_lines};
 use qb_model::fleet::log::{FleetLog, Retention};
 use serde_json::json;
 
 use crate::context::Ctx;
 use crate::error::CliError;
 use crate::local::files;
-use crate::local::fleets::LOG_BYTES;
 use crate::out::table::{Column, Table};
 
 /// `qb fleet audit`.
@@ -30,7 +29,7 @@ pub struct AuditArgs {
 
 /// Reads and verifies a log that was saved to a file, with the archive beside it. It may lack archived entries.
 pub(super) fn read(path: &Path) -> Result<FleetLog, CliError> {
-    let text = files::read_text(path, LOG_BYTES)?;
+    let text = read_text(path)?;
     let archived = archived_beside(path)?;
     let verify = |first: FleetLog| match FleetLog::resume(first.id(), text.trim_end().lines()) {
         // No computer archives one of the newest entries.

@@ -163,7 +163,7 @@ async fn join(
         let name = &session.site.name;
         return Err(CliError::refused("The relay lacks archived entries that the site has not received.")
             .remedy(format!(
-                "to skip them: qb fleet join {name} --again\nthen repeat the orders that it has missed"
+                "on a computer that has them: qb fleet repair\nto skip them: qb fleet join {name} --again\nthen repeat the orders that it has missed"
             )));
     }
     let has_diverged = old.is_some_and(|old| {

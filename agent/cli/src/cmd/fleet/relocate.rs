@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
+use qb_client::local::fleet_archive::Archive;
 use qb_model::action::Action;
 use qb_model::fleet::entry::SignedEntry;
-use qb_model::fleet::log::FleetLog;
 use qb_model::fleet::selector::Selector;
 use qb_model::fleet::step::Step;
-use qb_model::{Millis, Name, PublicKey};
+use qb_model::{Name, PublicKey};
 use qb_portal::fleet_move::{SERIES, moved_to};
 use qb_portal::paths;
 use qb_portal::view::FleetLogView;
@@ -25,6 +25,7 @@ use crate::fleet::{FleetSession, OrderDraft, relay_client};
 use crate::local::files;
 use crate::local::fleets::FleetConfig;
 use crate::local::memory::Memory;
+use crate::text::now;
 
 /// `qb fleet move`.
 #[derive(Debug, clap::Args)]
@@ -104,10 +105,12 @@ pub(super) async fn run(ctx: &Ctx, args: MoveArgs) -> Result<(), CliError> {
         &format!("Copy the log of fleet {name} to org {} at {url}", config.org),
         &Confirm::YesNo,
     )?;
-    let whole = Box::pin(old.whole_log()).await?;
-    save_parts(&old, &whole, 0).await?;
-    let (mut new, _) = upload::connect(ctx, config, (&old.log, whole), old.key.clone()).await?;
-    let mut incomplete = upload::send_missing(&new, 0).await?.incomplete;
+    let archive = Box::pin(old.fetch_archive()).await?;
+    save_parts(&old, &archive, 0).await?;
+    let (mut new, _) = upload::connect(ctx, config, old.log.clone(), old.key.clone()).await?;
+    let sent = upload::send_missing(&new, &archive, 0).await?;
+    sent.warn_of_gap(ctx);
+    let mut incomplete = sent.incomplete;
     let connected =
         old.reports().await?.into_iter().filter(|site| site.connected).map(|site| site.id).collect();
     if !is_signed {
@@ -128,9 +131,10 @@ pub(super) async fn run(ctx: &Ctx, args: MoveArgs) -> Result<(), CliError> {
     }
     // Others may have signed between the copy and the order.
     let from = new.log.head().seq + 1;
-    new.log = Box::pin(old.with_history(&old.log, from, Millis(0))).await?;
-    save_parts(&old, &new.log, from).await?;
-    incomplete.extend(upload::send_missing(&new, from).await?.incomplete);
+    new.log = old.log.clone();
+    let archive = old.config.open_archive(&ctx.paths, &old.log)?;
+    save_parts(&old, &archive, from).await?;
+    incomplete.extend(upload::send_missing(&new, &archive, from).await?.incomplete);
     new.refresh().await?;
     switch(&new, &old.config.relay)?;
     repair::print_losses(&new);
@@ -144,7 +148,7 @@ pub(super) async fn run(ctx: &Ctx, args: MoveArgs) -> Result<(), CliError> {
 async fn finish(
     fleet: &mut FleetSession<'_>,
     connected: &BTreeSet<qb_model::SiteId>,
-    incomplete: &[u64],
+    incomplete: &[(u64, Name)],
 ) -> Result<(), CliError> {
     let sites = repair::await_sites(fleet, |site| connected.contains(&site.id)).await?;
     let absent = repair::report(fleet, &sites)?;
@@ -158,12 +162,13 @@ async fn finish(
 }
 
 /// Downloads the parts that sites may still need and this computer lacks, of the orders from number `from` on.
-async fn save_parts(fleet: &FleetSession<'_>, log: &FleetLog, from: u64) -> Result<(), CliError> {
-    for signed in upload::entries_from(log, from) {
+async fn save_parts(fleet: &FleetSession<'_>, archive: &Archive, from: u64) -> Result<(), CliError> {
+    for seq in archive.orders_with_parts(now()).into_iter().filter(|seq| *seq >= from) {
+        let signed = archive.get(seq)?;
         let file =
-            upload::needed_parts(log, signed).map(|root| fleet.config.parts_file(&fleet.ctx.paths, &root));
+            archive.needed_parts(&signed, now()).map(|root| fleet.config.parts_file(&fleet.ctx.paths, &root));
         if let Some(file) = file.filter(|file| !file.exists())
-            && let Some(parts) = fleet.visible_parts(signed).await?
+            && let Some(parts) = fleet.visible_parts(&signed).await?
         {
             files::write(&file, &parts.to_bytes(), 0o600, false)?;
         }

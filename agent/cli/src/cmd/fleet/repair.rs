@@ -56,14 +56,14 @@ pub(super) async fn run(ctx: &Ctx, args: RepairArgs) -> Result<(), CliError> {
     if let Some(path) = &args.file {
         add_saved(ctx, &old, &mut live, &audit::read(path)?)?;
     }
-    let log = old.with_archive(&ctx.paths, &live)?;
     let config = match args.relay.zip(args.relay_key) {
         Some(relay) => relocate::config_at(ctx, &old, relay, args.org).await?,
         None => check_key(ctx, &old).await.map(|()| old.clone())?,
     };
     let key = ctx.open_fleet_key(ctx.globals.key.as_ref().unwrap_or(&old.key))?;
-    let (mut fleet, is_restored) = upload::connect(ctx, config, (&live, log), key).await?;
-    let sent = upload::send_missing(&fleet, 0).await?;
+    let (mut fleet, is_restored) = upload::connect(ctx, config, live, key).await?;
+    let sent = upload::send_missing(&fleet, &old.open_archive(&ctx.paths, &fleet.log)?, 0).await?;
+    sent.warn_of_gap(ctx);
     fleet.refresh().await?;
     fleet.config.save_log(&ctx.paths, &fleet.log)?;
     if is_restored {
@@ -228,7 +228,7 @@ pub(super) fn report(fleet: &FleetSession<'_>, sites: &[SiteInput]) -> Result<Op
 pub(super) fn check_complete(
     fleet: &FleetSession<'_>,
     sites: Option<&[SiteInput]>,
-    incomplete: &[u64],
+    incomplete: &[(u64, Name)],
 ) -> Result<(), CliError> {
     let log = &fleet.log;
     let is_ahead = |site: &&SiteInput| {
@@ -242,12 +242,11 @@ pub(super) fn check_complete(
         return Err(CliError::failed(text)
             .remedy("before anybody signs, on the computer that signed last: qb fleet repair"));
     }
-    let is_needed = |seq: &&u64| {
-        sites.is_none_or(|sites| sites.iter().any(|site| is_open(member_report(log, site), **seq)))
+    let is_needed = |(seq, _): &&(u64, Name)| {
+        sites.is_none_or(|sites| sites.iter().any(|site| is_open(member_report(log, site), *seq)))
     };
-    let orders = incomplete.iter().filter(is_needed).filter_map(|seq| log.get(*seq));
     let orders =
-        Vec::from_iter(orders.map(|signed| format!("{} by {}", signed.entry().seq, signed.entry().by)));
+        Vec::from_iter(incomplete.iter().filter(is_needed).map(|(seq, by)| format!("{seq} by {by}")));
     if orders.is_empty() {
         return Ok(());
     }

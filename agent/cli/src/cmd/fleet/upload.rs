@@ -1,19 +1,22 @@
 //! Brings a relay what it lacks of a fleet's log and parts. No entry is signed, so the log does not fork, and everything
-//! can be repeated.
+//! can be repeated. The entries in force go first, so that the fleet works again before its archive has arrived.
 
 use std::sync::Arc;
 
-use qb_model::Digest;
+use qb_client::local::fleet_archive::Archive;
+use qb_model::Name;
 use qb_model::action::Role;
 use qb_model::document::{Document as _, Login};
 use qb_model::fleet::checkpoint::Checkpoint;
 use qb_model::fleet::entry::SignedEntry;
-use qb_model::fleet::log::{FleetLog, OrderState};
+use qb_model::fleet::log::FleetLog;
 use qb_model::fleet::parts::Parts;
 use qb_portal::error::code;
 use qb_portal::fleet_move::restore_nonce;
 use qb_portal::paths;
-use qb_portal::view::{FleetLogView, FleetPartialLog, FleetRegistration, FleetRestore, FleetView};
+use qb_portal::view::{
+    FleetArchive, FleetArchiveView, FleetLogView, FleetPartialLog, FleetRegistration, FleetRestore, FleetView,
+};
 
 use crate::client::Client;
 use crate::context::{Ctx, Key};
@@ -25,6 +28,8 @@ use crate::text::now;
 
 /// Bytes of entries in one request: half of what a relay takes, which leaves room for entry 0.
 const PIECE_BYTES: usize = 128 * 1024;
+/// Bytes of archived entries after which a request is full.
+const ARCHIVE_PIECE_BYTES: usize = 1024 * 1024;
 /// The life that the login in a proof names, in milliseconds.
 const PROOF_LIFE_MS: u64 = 60_000;
 
@@ -48,27 +53,21 @@ pub(super) fn is_owner(log: &FleetLog, key: &Key) -> bool {
         .is_some_and(|who| who.role == Role::Owner && who.class.is_full())
 }
 
-/// The root of an entry's parts, if sites may still ask for them.
-pub(super) fn needed_parts(log: &FleetLog, signed: &SignedEntry) -> Option<Digest> {
-    let is_withdrawn = log.orders().get(&signed.entry().seq) == Some(&OrderState::Withdrawn);
-    signed.order().filter(|order| order.expires_ms > now() && !is_withdrawn)?.parts
-}
-
 /// The number of entries that the relay has.
 async fn length(client: &Client, log: &FleetLog) -> Result<u64, CliError> {
     let page: FleetLogView = client.get(&paths::fleet_log(&log.id().to_string(), log.head().seq)).await?;
     Ok(page.length)
 }
 
-/// Logs in at the relay of `config`, which first gets the log if it does not know the fleet. Returns whether it did.
-/// `live` has the entries in force, and `log` the archived ones too, as far as they are known.
+/// Logs in at the relay of `config`, which first gets the entries in force of `log` if it does not know the fleet.
+/// Returns whether it did.
 ///
 /// # Errors
 /// The relay cannot be reached or has another key; or it lacks the fleet, and the key may not restore it.
 pub(super) async fn connect<'a>(
     ctx: &'a Ctx,
     config: FleetConfig,
-    (live, log): (&FleetLog, FleetLog),
+    log: FleetLog,
     key: Key,
 ) -> Result<(FleetSession<'a>, bool), CliError> {
     let mut client = relay_client(ctx, &config.relay);
@@ -78,10 +77,10 @@ pub(super) async fn connect<'a>(
     };
     let is_restored = match log_in().await {
         // The key may not be one of the org. Appending the entries one by one then does as well, or says why not.
-        Ok(1) if log.head().seq > 0 => restore(ctx, &config, (live, &log), &key).await.is_ok(),
+        Ok(1) if log.head().seq > 0 => restore(ctx, &config, &log, &key).await.is_ok(),
         Ok(_) => false,
         Err(error) if is_unknown(&error) => {
-            restore(ctx, &config, (live, &log), &key).await?;
+            restore(ctx, &config, &log, &key).await?;
             log_in().await.map_err(|error| match is_unknown(&error) {
                 true => CliError::refused(format!("The relay's log of {} does not have your key.", config.name))
                     .remedy(format!(
@@ -108,20 +107,18 @@ pub(super) async fn connect<'a>(
     Ok((FleetSession::new(ctx, config, client, log, key), is_restored))
 }
 
-/// Sends the log in pieces. A whole log continues where an earlier attempt has stopped.
-async fn restore(
-    ctx: &Ctx,
-    config: &FleetConfig,
-    (live, log): (&FleetLog, &FleetLog),
-    key: &Key,
-) -> Result<(), CliError> {
+/// Sends the entries in force in pieces.
+async fn restore(ctx: &Ctx, config: &FleetConfig, live: &FleetLog, key: &Key) -> Result<(), CliError> {
     let FleetConfig { name, relay: url, org, .. } = config;
-    if !is_owner(log, key) {
+    if !is_owner(live, key) {
         return Err(CliError::refused(format!(
             "The relay {url} does not have fleet {name}, or not your key."
         ))
         .remedy("ask an owner of all sites to run the command"));
     }
+    // An owner cannot confirm what rests on the word of somebody else, but a whole log needs no confirmation.
+    let is_vouched = config.is_vouched_for(&ctx.paths, live, &key.public)?;
+    let log = &if is_vouched { live.clone() } else { config.with_archive(&ctx.paths, live)? };
     let (client, head) = (relay_client(ctx, url), log.head());
     let login = Login {
         origin: client.door().origin(),
@@ -134,7 +131,7 @@ async fn restore(
     let proof = text(&key.sign_to(&format!("send the fleet's log to {url}"), login.sign(&[]))?.to_bytes());
     let entry = log.get(0).map(|first| text(&first.to_bytes())).unwrap_or_default();
     let request = |restore| FleetRegistration { org: org.clone(), entry: entry.clone(), restore };
-    let (checkpoint, mut from) = (checkpoint(ctx, config, (live, log), key)?, 1);
+    let (checkpoint, mut from) = (checkpoint(log, key, is_vouched)?, 1);
     loop {
         let entries = piece(log, from);
         let is_last = entries.is_empty();
@@ -165,26 +162,16 @@ async fn restore(
 }
 
 /// The checkpoint without which a relay takes no log that lacks archived entries. None if `log` lacks none.
-fn checkpoint(
-    ctx: &Ctx,
-    config: &FleetConfig,
-    (live, log): (&FleetLog, &FleetLog),
-    key: &Key,
-) -> Result<Option<String>, CliError> {
-    let from = log.complete_from();
-    if from == 0 {
+fn checkpoint(log: &FleetLog, key: &Key, is_vouched: bool) -> Result<Option<String>, CliError> {
+    if log.complete_from() == 0 {
         return Ok(None);
     }
-    let is_vouched = config.is_vouched_for(&ctx.paths, live, &key.public)?;
-    let draft = Checkpoint::draft(live, &key.public, now()).filter(|_| is_vouched).ok_or_else(|| {
+    let draft = Checkpoint::draft(log, &key.public, now()).filter(|_| is_vouched).ok_or_else(|| {
         CliError::refused(
             "This computer's copy of the log rests on the word of somebody who is not an owner.",
         )
         .remedy("run the command on a computer on which an owner has used the fleet")
     })?;
-    ctx.out.print_err(&format!(
-        "This computer lacks archived entries before entry {from}. A site that has been offline since before that entry must join again: qb fleet join SITE --again"
-    ));
     Ok(Some(text(&key.sign_to("confirm which entries of the fleet's log are in force", draft)?.to_bytes())))
 }
 
@@ -208,21 +195,40 @@ fn piece(log: &FleetLog, from: u64) -> Vec<String> {
 }
 
 /// What [`send_missing`] has done.
+#[derive(Default)]
 pub(super) struct Sent {
     /// The number of entries and parts that it has sent.
     pub(super) count: usize,
-    /// The orders whose parts neither the relay nor this computer has.
-    pub(super) incomplete: Vec<u64>,
+    /// The numbers and authors of the orders whose parts neither the relay nor this computer has.
+    pub(super) incomplete: Vec<(u64, Name)>,
+    /// The number from which the relay has every entry. None if it has no archive, or this key may not add to it.
+    complete_from: Option<u64>,
 }
 
-/// Sends the entries that the relay lacks, and the parts that this computer has. Entries before number `from` are skipped.
+impl Sent {
+    /// Warns if the relay still lacks archived entries.
+    pub(super) fn warn_of_gap(&self, ctx: &Ctx) {
+        if let Some(from @ 1..) = self.complete_from {
+            ctx.out.print_err(&format!(
+                "The relay and this computer lack archived entries before entry {from}. To add them, run on a computer that has them: qb fleet repair
+Otherwise a site that has been offline since before that entry must join again: qb fleet join SITE --again"
+            ));
+        }
+    }
+}
+
+/// Sends the entries that the relay lacks, and the parts that this computer has. Parts of the relay's entries before number
+/// `from` are skipped. `archive` belongs to the log of `fleet`.
 ///
 /// # Errors
-/// The relay cannot be reached or refuses an entry, or a file of parts is damaged.
-pub(super) async fn send_missing(fleet: &FleetSession<'_>, from: u64) -> Result<Sent, CliError> {
-    let length = length(&fleet.client, &fleet.log).await?;
-    let mut sent = Sent { count: 0, incomplete: Vec::new() };
-    if length < fleet.log.complete_from() {
+/// The relay cannot be reached or refuses an entry, or the archive or a file of parts cannot be read.
+pub(super) async fn send_missing(
+    fleet: &FleetSession<'_>,
+    archive: &Archive,
+    from: u64,
+) -> Result<Sent, CliError> {
+    let (length, mut sent) = (length(&fleet.client, &fleet.log).await?, Sent::default());
+    if length < archive.complete_from() {
         let text = format!(
             "The relay's log ends before entry {length}, and this computer lacks archived entries after that."
         );
@@ -231,25 +237,99 @@ pub(super) async fn send_missing(fleet: &FleetSession<'_>, from: u64) -> Result<
             fleet.config.id
         )));
     }
-    for signed in entries_from(&fleet.log, from) {
-        let (seq, needed) = (signed.entry().seq, needed_parts(&fleet.log, signed));
-        if seq < length && (needed.is_none() || fleet.parts_of(signed).await.is_ok()) {
-            continue;
-        }
-        // The relay takes a recent order only with its parts, even one that was withdrawn.
-        let root = signed.order().filter(|order| order.expires_ms > now()).and_then(|order| order.parts);
-        let file =
-            root.map(|root| fleet.config.parts_file(&fleet.ctx.paths, &root)).filter(|file| file.exists());
-        let parts = file
-            .map(|file| Parts::parse(files::read_text(&file, LOG_BYTES)?.as_bytes()).map_err(refused))
-            .transpose()?;
-        if needed.is_some() && parts.is_none() {
-            sent.incomplete.push(seq);
-        }
-        if seq >= length || parts.is_some() {
-            fleet.send(signed.envelope(), parts.as_ref()).await?;
-            sent.count += 1;
-        }
+    let stored = archive.orders_with_parts(now()).into_iter().filter(|seq| (from..length).contains(seq));
+    let (archived, in_force): (Vec<u64>, Vec<u64>) = stored.partition(|seq| fleet.log.is_archived(*seq));
+    for seq in in_force.into_iter().chain(length..=fleet.log.head().seq) {
+        send_entry(fleet, archive, (seq, seq >= length), &mut sent).await?;
+    }
+    send_archive(fleet, archive, &mut sent).await?;
+    // The relay takes parts only for an entry that it has.
+    let complete_from = sent.complete_from.unwrap_or(u64::MAX);
+    for seq in archived.into_iter().filter(|seq| *seq >= complete_from) {
+        send_entry(fleet, archive, (seq, false), &mut sent).await?;
     }
     Ok(sent)
+}
+
+/// Sends an entry that is new to the relay, or one whose parts it lacks.
+async fn send_entry(
+    fleet: &FleetSession<'_>,
+    archive: &Archive,
+    (seq, is_new): (u64, bool),
+    sent: &mut Sent,
+) -> Result<(), CliError> {
+    let signed = archive.get(seq)?;
+    let needed = archive.needed_parts(&signed, now());
+    if !is_new && (needed.is_none() || fleet.parts_of(&signed).await.is_ok()) {
+        return Ok(());
+    }
+    // The relay takes a recent order only with its parts, even one that was withdrawn.
+    let root = signed.order().filter(|order| order.expires_ms > now()).and_then(|order| order.parts);
+    let file = root.map(|root| fleet.config.parts_file(&fleet.ctx.paths, &root)).filter(|file| file.exists());
+    let parts = file
+        .map(|file| Parts::parse(files::read_text(&file, LOG_BYTES)?.as_bytes()).map_err(refused))
+        .transpose()?;
+    if needed.is_some() && parts.is_none() {
+        sent.incomplete.push((seq, signed.entry().by.clone()));
+    }
+    if is_new || parts.is_some() {
+        fleet.send(signed.envelope(), parts.as_ref()).await?;
+        sent.count += 1;
+    }
+    Ok(())
+}
+
+/// Sends the archived entries that the relay lacks, from the newest backwards, until it takes no more.
+async fn send_archive(fleet: &FleetSession<'_>, archive: &Archive, sent: &mut Sent) -> Result<(), CliError> {
+    let is_operator = |name: Name| fleet.log.people().roles(&name).iter().any(|it| it.role >= Role::Operator);
+    if !fleet.author().is_ok_and(is_operator) {
+        if fleet.log.complete_from() > 0 {
+            fleet
+                .ctx
+                .out
+                .hint("The relay's archive is not checked, because only an operator or owner may add to it.");
+        }
+        return Ok(());
+    }
+    let (path, mut piece) = (fleet.path("/archive"), FleetArchive { entries: Vec::new() });
+    loop {
+        let view: FleetArchiveView = match fleet.client.post(&path, &piece).await {
+            // A relay of release 0.3 has no archive: it took every entry in turn.
+            Err(error)
+                if error.problem.as_ref().is_some_and(|it| it.status == 404) && piece.entries.is_empty() =>
+            {
+                return Ok(());
+            }
+            answer => answer?,
+        };
+        let end = view.complete_from;
+        if sent.complete_from.replace(end).is_some_and(|before| end >= before) {
+            return Ok(());
+        }
+        sent.count += piece.entries.len();
+        if end <= archive.complete_from() || end > fleet.log.head().seq + 1 {
+            return Ok(());
+        }
+        if piece.entries.is_empty() {
+            fleet.ctx.out.hint(&format!(
+                "The relay serves the fleet, and now gets the archived entries before entry {end}."
+            ));
+        }
+        piece.entries = archive_piece(archive, end)?;
+    }
+}
+
+/// The envelopes before number `end` that fill one request.
+fn archive_piece(archive: &Archive, end: u64) -> Result<Vec<String>, CliError> {
+    let (mut entries, mut bytes) = (Vec::new(), 0);
+    for seq in (archive.complete_from()..end).rev() {
+        let envelope = text(&archive.get(seq)?.to_bytes());
+        bytes += envelope.len();
+        entries.push(envelope);
+        if bytes >= ARCHIVE_PIECE_BYTES {
+            break;
+        }
+    }
+    entries.reverse();
+    Ok(entries)
 }

@@ -79,7 +79,7 @@ async fn read_positions(fleet: &mut FleetSession<'_>, sites: &[SiteInput]) -> Re
     let from = fleet.log.complete_from();
     for (_, name) in positions.iter().filter(|(seq, _)| seq.saturating_add(1) < from) {
         fleet.ctx.out.print_err(&format!(
-            "The relay lacks archived entries that {name} needs, so it gets no orders or changes of people. To skip them: qb fleet join {name} --again"
+            "The relay lacks archived entries that {name} needs, so it gets no orders or changes of people. On a computer that has them: qb fleet repair\nTo skip them: qb fleet join {name} --again"
         ));
     }
     Ok(())
