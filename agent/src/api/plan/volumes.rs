@@ -16,23 +16,27 @@ impl Planner<'_> {
             Action::ClusterDelete { cluster } => member.phase.cluster() == Some(cluster),
             _ => false,
         };
-        self.state.nodes().values().filter(leaves).filter_map(|member| self.volume_warning(member)).collect()
+        let is_deleted = matches!(action.inner(), Action::ClusterDelete { .. });
+        let leaving = self.state.nodes().values().filter(leaves);
+        leaving.filter_map(|member| self.volume_warning(member, is_deleted)).collect()
     }
 
-    fn volume_warning(&self, member: &NodeRecord) -> Option<String> {
+    fn volume_warning(&self, member: &NodeRecord, is_deleted: bool) -> Option<String> {
         let (cluster, host) = (member.phase.cluster()?, &member.host);
         let reports = self.state.members(cluster).filter_map(|other| self.board.get(&other.node));
         let mut losses =
             reports.filter_map(|heard| heard.report.upkeep.as_ref()?.kubernetes.as_ref()?.losses.as_ref());
-        let loss = losses.find_map(|losses| losses.nodes.iter().find(|loss| loss.node == host.as_str()))?;
-        let claims = loss.effects.iter().filter(|effect| effect.kind == "local-volume");
-        let claims = Vec::from_iter(claims.filter_map(|effect| effect.about.strip_prefix("pvc "))).join(", ");
-        let advice = match self.state.volume_backups(cluster) {
-            Some(_) => "check their backups with `qb backup volumes list`, and restore them on another node"
-                .to_owned(),
-            None => format!("they have no backup: first run `qb backup volumes enable {cluster}`"),
+        let claims =
+            losses.find_map(|losses| losses.claims_on(host.as_str()).filter(|all| !all.is_empty()))?;
+        let enable = format!("they have no backup: first run `qb backup volumes enable {cluster}`");
+        let take = format!("`qb cluster detach {cluster} {host} --move-volumes-to NODE` takes them along");
+        let advice = match (self.state.volume_backups(cluster), is_deleted) {
+            (Some(_), false) => take,
+            (Some(_), true) => "check their backups with `qb backup volumes list`".to_owned(),
+            (None, false) => format!("{enable}; then {take}"),
+            (None, true) => enable,
         };
-        (!claims.is_empty())
-            .then(|| clean_line(&format!("! {host}  has the only volumes of {claims}; {advice}")))
+        // The claims alone are cut, so that the command stays whole.
+        Some(format!("! {host}  has the only volumes of {}; {advice}", clean_line(&claims.join(", "))))
     }
 }

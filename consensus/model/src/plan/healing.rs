@@ -15,6 +15,9 @@ use crate::reports::board::{Board, KUBELET_CERTIFICATE, MaintenanceStep, REBOOT_
 use crate::signing::strict::is_plain_text;
 use crate::site::state::{Cluster, HealingNode, HealingStep, NodePhase, NodeRecord, Remedy, SiteState};
 
+/// Seconds after a cordon within which a large cluster has been read again, so that its volumes are known.
+const VOLUMES_KNOWN_S: u32 = 360;
+
 /// What the decision rests on.
 pub struct Healing<'a> {
     /// The site.
@@ -209,7 +212,8 @@ impl<'a> Healing<'a> {
                     policy.replace_after_s.filter(|_| sick.node.phase.role() == Some(NodeRole::Worker));
                 let after_s = after_s.ok_or("stays cordoned until it is healthy")?;
                 self.wait(healing.since.max(sick.since), after_s, "will be replaced")?;
-                Ok((Remedy::Replace(self.spare(healing, sick.node)?), sick.text.clone()))
+                let note = self.check_volumes(healing, sick.node)?;
+                Ok((Remedy::Replace(self.spare(healing, sick.node)?), format!("{}{note}", sick.text)))
             }
             (None, Some(sick)) if policy.budget > 0 => {
                 self.wait(sick.since, policy.cordon_after_s, "will be cordoned")?;
@@ -222,6 +226,24 @@ impl<'a> Healing<'a> {
                 Ok((Remedy::Cordon, sick.text.clone()))
             }
             (None, _) => Err("is left alone".to_owned()),
+        }
+    }
+
+    /// Refuses to replace a worker that has the only volume of a claim: moving that takes a person's key. Otherwise returns
+    /// what the cause must add, since the reports of a very large cluster never name its volumes.
+    fn check_volumes(&self, healing: &HealingNode, sick: &NodeRecord) -> Result<&'static str, String> {
+        let (name, host) = (&healing.cluster, &sick.host);
+        let read = |cluster| why::kubernetes(self.state, self.board, cluster, self.now);
+        let Some(health) = self.state.cluster(name).and_then(read) else { return Ok("") };
+        match health.losses.as_ref().and_then(|losses| losses.claims_on(host.as_str())) {
+            Some(claims) if claims.is_empty() => Ok(""),
+            Some(_) => Err(format!(
+                "stays cordoned, since it has local volumes: qb cluster detach {name} {host} --move-volumes-to NODE"
+            )),
+            None => {
+                self.wait(healing.since, VOLUMES_KNOWN_S, "will be replaced")?;
+                Ok(", and may have local volumes, which stay behind")
+            }
         }
     }
 

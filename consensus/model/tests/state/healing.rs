@@ -108,6 +108,51 @@ fn a_worker_is_replaced_by_the_policy_alone_and_a_control_plane_node_never() {
 }
 
 #[test]
+fn no_local_volume_is_left_behind_without_a_word() {
+    use qb_model::board::{KubernetesHealth, LossEffect, Losses, NodeLoss, Upkeep};
+    let losses = |kind: &str, node: &str, more| {
+        let effect = LossEffect { kind: kind.into(), about: "pvc shop/data".into(), text: String::new() };
+        Some(Losses { nodes: vec![NodeLoss { node: node.into(), effects: vec![effect], more: 0 }], more })
+    };
+    let (own, other) = ("host-103.plant", "host-104.plant");
+    for (losses, seconds, expected) in [
+        (losses("local-volume", own, 0), 600, Err("qb cluster detach blue host-103.plant --move-volumes-to")),
+        (losses("local-volume", other, 0), 1, Ok("is silent")),
+        (losses("no-room", own, 0), 1, Ok("is silent")),
+        (None, 1, Err("will be replaced in")),
+        (
+            losses("local-volume", other, 1),
+            600,
+            Ok("is silent, and may have local volumes, which stay behind"),
+        ),
+    ] {
+        let mut site = healed(4, 1, Some(0));
+        step(&mut site, 61, &[103]).unwrap();
+        after(&mut site, seconds, &[103]);
+        let health = KubernetesHealth { read: site.now, after: site.now, losses, ..Default::default() };
+        let upkeep = Upkeep {
+            cluster: crate::support::name("blue"),
+            certificate: "pki/apiserver.crt".into(),
+            ends: Millis(u64::MAX),
+            backups: Vec::new(),
+            backups_signature: None,
+            authorities: Vec::new(),
+            replacement: None,
+            trouble: (String::new(), String::new()),
+            kubernetes: Some(health),
+        };
+        site.report(102, |report| report.upkeep = Some(upkeep));
+        let seen =
+            Healing { state: &site.state, board: &site.board, watching: Millis(0), now: site.now }.assess();
+        match (&seen.cases[0].next, expected) {
+            (Ok(step), Ok(cause)) => assert_eq!(step.cause, cause),
+            (Err(why), Err(words)) => assert!(why.contains(words), "{why}"),
+            _ => panic!("{seen:?} is not {expected:?}"),
+        }
+    }
+}
+
+#[test]
 fn a_machine_on_probation_replaces_no_worker() {
     let mut site = healed(4, 1, Some(0));
     site.propose(Command::Level(3));

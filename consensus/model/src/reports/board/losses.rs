@@ -45,6 +45,16 @@ fn truncate<T>(list: &mut Vec<T>, most: usize, more: &mut u32) {
 }
 
 impl Losses {
+    /// `NAMESPACE/NAME` of the reported claims that have their volume only on this node. None if it may be among the nodes
+    /// that were left out.
+    pub fn claims_on(&self, node: &str) -> Option<Vec<&str>> {
+        let Some(loss) = self.nodes.iter().find(|loss| loss.node == node) else {
+            return (self.more == 0).then(Vec::new);
+        };
+        let volumes = loss.effects.iter().filter(|effect| effect.kind == "local-volume");
+        Some(volumes.filter_map(|effect| effect.about.strip_prefix("pvc ")).collect())
+    }
+
     /// Cuts lists and texts to what a report may have, and counts what is left out. Each node gets an equal share.
     pub fn bound(&mut self) {
         truncate(&mut self.nodes, MAX_EFFECTS, &mut self.more);
