@@ -30,6 +30,21 @@ pub(crate) async fn list(folder: &Path) -> io::Result<Vec<(String, u64)>> {
     Ok(all)
 }
 
+/// Writes and syncs a small file at full speed. The kernel copies it, which [`put`] cannot let it do.
+pub(crate) async fn copy(folder: &Path, part: &str, from: &Path) -> io::Result<()> {
+    let (from, part) = (from.to_owned(), folder.join(part));
+    let copy = move || {
+        let write = || {
+            let mut file = std::fs::File::create(&part)?;
+            io::copy(&mut std::fs::File::open(&from)?, &mut file)?;
+            file.sync_all()
+        };
+        // It only takes the room that may be lacking.
+        write().inspect_err(|_| _ = std::fs::remove_file(&part))
+    };
+    tokio::task::spawn_blocking(copy).await?.map_err(|error| explained(folder, &error))
+}
+
 /// Writes a file of this many bytes. A large one continues behind what an earlier attempt has left. Returns whether it did.
 pub(crate) async fn put(
     folder: &Path,

@@ -55,7 +55,7 @@ fn random_mib() -> Result<Vec<u8>> {
     Ok(piece)
 }
 
-/// Prints one line for each size in GiB and each way. It needs four times that size on the disk.
+/// Prints one line for each size in GiB and each way. It needs three times that size in the temporary folder.
 ///
 /// # Errors
 /// restic is missing or fails, or the disk is full.
@@ -84,11 +84,14 @@ pub fn run(sizes: &[u64]) -> Result<()> {
             restic(dir, repository, "init")?;
             first.push((restic(dir, repository, "backup volume")?, bytes_below(&dir.join(name))?));
         }
-        for file in &files {
+        for file in files {
             file.write_all_at(&random_mib()?, (FILE_MIB / 2) << 20)?;
         }
-        for ((name, repository), ((first_s, first_mib), bytes)) in ways.iter().zip(first) {
+        for (_, repository) in &ways {
             restic(dir, repository, "backup volume")?;
+        }
+        fs::remove_dir_all(dir.join("volume"))?;
+        for ((name, repository), ((first_s, first_mib), bytes)) in ways.iter().zip(first) {
             let added = bytes_below(&dir.join(name))?.saturating_sub(bytes);
             let (restore_s, restore_mib) = restic(dir, repository, "restore latest --target=back")?;
             ensure!(bytes_below(&dir.join("back"))? == mib << 20, "the restored volume has another size");

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use futures::{Stream, TryStreamExt as _};
 
 use super::{CONFIG, FILE_BYTES, PIECE, Reply, Repositories, Request};
 
@@ -104,10 +105,35 @@ impl Repository {
 
     /// Stores a file that is not empty.
     pub async fn write(&self, file: &str, bytes: &[u8]) -> io::Result<()> {
-        for (number, piece) in bytes.chunks(PIECE).enumerate() {
-            self.change(Request::Upload(file.to_owned(), (number * PIECE) as u64), piece.to_vec()).await?;
+        self.write_from(file, futures::stream::iter([Ok(bytes)])).await
+    }
+
+    /// Stores a file that is not empty while its parts arrive, so that only one piece is in memory. If they end with an
+    /// error, nothing is stored.
+    pub(super) async fn write_from<B: AsRef<[u8]>>(
+        &self,
+        file: &str,
+        mut parts: impl Stream<Item = io::Result<B>> + Unpin,
+    ) -> io::Result<()> {
+        let (mut piece, mut sent) = (Vec::with_capacity(PIECE), 0);
+        while let Some(part) = parts.try_next().await? {
+            let mut rest = part.as_ref();
+            while !rest.is_empty() {
+                if piece.len() == PIECE {
+                    let full = std::mem::replace(&mut piece, Vec::with_capacity(PIECE));
+                    self.change(Request::Upload(file.to_owned(), sent), full).await?;
+                    sent += PIECE as u64;
+                }
+                let (fitting, later) = rest.split_at(rest.len().min(PIECE - piece.len()));
+                piece.extend_from_slice(fitting);
+                rest = later;
+            }
         }
-        self.change(Request::Commit(file.to_owned(), bytes.len() as u64), Vec::new()).await
+        let size = sent + piece.len() as u64;
+        if size > 0 {
+            self.change(Request::Upload(file.to_owned(), sent), piece).await?;
+        }
+        self.change(Request::Commit(file.to_owned(), size), Vec::new()).await
     }
 
     pub(super) async fn delete(&self, file: &str) -> io::Result<()> {

@@ -127,8 +127,12 @@ impl Store {
                         }
                     }
                     // What an earlier attempt has left is never continued.
-                    folder::put(at, &part, (from, bytes), crate::Pace { part_bytes: u64::MAX, ..self.pace })
-                        .await?;
+                    if self.pace.kib_per_s == 0 {
+                        folder::copy(at, &part, from).await?;
+                    } else {
+                        let pace = crate::Pace { part_bytes: u64::MAX, ..self.pace };
+                        folder::put(at, &part, (from, bytes), pace).await?;
+                    }
                     fs::rename(at.join(&part), at.join(path)).await?;
                     // Else a power cut could keep a snapshot and lose its data. Some shares cannot sync a folder.
                     if let Some(parent) = folders.last() {

@@ -145,6 +145,23 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
+    #[tokio::test]
+    async fn a_file_is_stored_whole_or_not_at_all_however_its_parts_arrive() {
+        let (share, scratch) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let holder = Repositories::new(crate::Store::folder(share.path().into()), scratch.path().into());
+        let repository =
+            Repository::at(&holder, "lyon-01010101.volumes-prod.0202020202020202-0303030303030303");
+        let bytes = Vec::from_iter((0..=250_u8).cycle().take(2 * PIECE + 1));
+        let broken = futures::stream::iter([Ok(bytes.as_slice()), Err(std::io::Error::other("cut"))]);
+        assert!(repository.write_from(CONFIG, broken).await.is_err());
+        assert!(!repository.exists().await.unwrap());
+        for (size, part) in [(1, 1), (PIECE, PIECE), (2 * PIECE, 70_001), (2 * PIECE + 1, 3 * PIECE)] {
+            let parts = futures::stream::iter(bytes[..size].chunks(part).map(Ok));
+            repository.write_from(CONFIG, parts).await.unwrap();
+            assert!(repository.read(CONFIG).await.unwrap().unwrap() == bytes[..size], "{size} by {part}");
+        }
+    }
+
     #[test]
     fn no_name_leads_out_of_a_repository_or_into_another_nodes() {
         let (site, cluster): (Name, Name) = ("lyon".parse().unwrap(), "prod".parse().unwrap());

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
+use futures::{StreamExt as _, TryStreamExt as _};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, RANGE};
@@ -150,8 +151,13 @@ async fn serve(
     request: hyper::Request<Incoming>,
 ) -> io::Result<Response> {
     let (head, body) = request.into_parts();
-    let body = Limited::new(body, FILE_BYTES as usize).collect().await.map_err(Error::other)?.to_bytes();
+    let mut body = Limited::new(body, FILE_BYTES as usize).into_data_stream().map_err(Error::other).fuse();
     let is_lock = file.starts_with("locks/");
+    let is_upload = head.method == Method::POST && !is_lock && !file.is_empty() && !file.ends_with('/');
+    let stored = if is_upload { repository.write_from(file, &mut body).await } else { Ok(()) };
+    // restic sees the status only if it could send its whole request.
+    while let Some(Ok(_)) = body.next().await {}
+    stored?;
     Ok(match (head.method, file.strip_suffix('/')) {
         (Method::GET, Some(kind)) => {
             let files = if is_lock { Vec::new() } else { repository.list(kind).await? };
@@ -164,7 +170,7 @@ async fn serve(
         // Folders are made with their first file.
         (Method::POST | Method::DELETE, None) if is_lock || file.is_empty() => empty(StatusCode::OK),
         _ if is_lock => empty(StatusCode::NOT_FOUND),
-        (Method::POST, None) => repository.write(file, &body).await.map(|()| empty(StatusCode::OK))?,
+        (Method::POST, None) if is_upload => empty(StatusCode::OK),
         (Method::DELETE, None) => repository.delete(file).await.map(|()| empty(StatusCode::OK))?,
         (Method::HEAD, None) => match repository.read_range(file, 0..0).await? {
             Some((size, _)) => {
