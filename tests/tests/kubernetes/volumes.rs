@@ -1,7 +1,7 @@
 //! PostgreSQL writes numbered rows to a claim on a worker. All machines burn, and every row up to the backup comes back on
-//! a new one. Database and restic are Debian's.
+//! a new one. Database and restic are Debian's. Then a volume follows its pod from a machine that runs, and from a dead one.
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use qb_tests::fleet::Packages;
 use qb_tests::lab::{Host, Kind, Lab};
 
@@ -144,4 +144,59 @@ fn a_database_comes_back_after_all_machines_have_burnt() -> Result<()> {
     let lab = Lab::create("t-volumes")?;
     let hosts = lab.boot(1..=3, &Kind::kubernetes().with(["postgresql-15", "restic"]))?;
     story(&lab, &hosts).map_err(|e| anyhow::anyhow!("{}\n{e:#}", lab.journals(40)))
+}
+
+/// The command of a pod that takes the database's place: it appends numbers, from 1 at each start, until it is stopped.
+const COUNT: &str = "n=0; while n=$((n + 1)); do echo $n >>/data/rows; sleep 0.2; done";
+
+fn moves(lab: &Lab, hosts: &[Host]) -> Result<()> {
+    let [first, running, dying] = hosts else { unreachable!("three hosts") };
+    with_pool(lab, hosts, &Packages::find()?)?;
+    attach_workers(hosts)?;
+    running.shell("install -d -o nobody /srv/db")?;
+    let lines =
+        DATABASE.lines().filter(|line| !line.contains("annotations:") && !line.contains("backup.qb.io"));
+    let manifest = Vec::from_iter(lines).join("\n").replace("start() {", &format!("{COUNT}; start() {{"));
+    first.write_file("/root/db.yaml", manifest.as_bytes(), 0o600)?;
+    let start = r#"cd /root
+        image=$(qb kubectl main -- -n kube-system get deployment coredns -o jsonpath='{.spec.template.spec.containers[0].image}')
+        sed -i "s,IMAGE,$image," db.yaml; qb kubectl main -- apply -f db.yaml
+        install -d -o qb /mnt/share; qb backup target add share /mnt/share --from h1 --yes"#;
+    run(first, "a pod and a target", start)?;
+    until(running, "the pod writes", "test -s /srv/db/rows")?;
+    let enable = r#"fails 3 'qb backup volumes enable main' qb cluster detach main h2 --move-volumes-to h3 --confirm main
+        qb backup volumes enable main --neighbours 0 --yes"#;
+    run(first, "the first backup", enable)?;
+    let plan = "qb cluster detach main h2 --plan | grep 'qb cluster detach main h2 --move-volumes-to'";
+    until(first, "a plain detach names the command", plan)?;
+
+    let detach = r#"qb cluster detach main h2 --move-volumes-to h3 --confirm main
+        fails 1 'does not belong' qb cluster detach main h2 --move-volumes-to h3 --confirm main"#;
+    run(first, "the volume leaves a machine that runs", detach)?;
+    // The old folder stays, and has the pod's last write.
+    let written = running.read_file("/srv/db/rows")?;
+    dying.write_file("/root/expected", &[written.as_slice(), b"1\n"].concat(), 0o600)?;
+    let goes_on = "cmp -n $(wc -c </root/expected) /root/expected /var/lib/qb-volumes/*/default/db/rows";
+    until(dying, "the pod goes on after its last write", goes_on)?;
+    run(first, "a backup of the new machine", "qb cluster backup main --yes")?;
+
+    dying.kill()?;
+    let command = "qb cluster detach main h3 --move-volumes-to h1";
+    until(first, "the plan gives the machine up", &format!("{command} --plan | grep 'h3  is given up'"))?;
+    let lost = format!(
+        "cd /root; fails 3 'h1 --lost' {command} --confirm main
+        {command} --lost --confirm main 2>said || {{ cat said; false; }}
+        grep 'The backup of default/db was .* old' said; grep 'qb node revoke h3' said
+        test $(cat /var/lib/qb-volumes/*/default/db/rows | wc -c) -gt {}
+        {command} --lost --plan | grep 'has no volumes to move'",
+        written.len()
+    );
+    run(first, "the volume leaves a dead machine, and only once", &lost)
+}
+
+#[test]
+fn volumes_follow_when_their_machine_is_replaced() -> Result<()> {
+    let lab = Lab::create("t-volmove")?;
+    let hosts = lab.boot(1..=3, &Kind::kubernetes().with(["postgresql-15", "restic"]))?;
+    moves(&lab, &hosts).map_err(|e| anyhow::anyhow!("{}\n{e:#}", lab.journals(40)))
 }

@@ -10,6 +10,7 @@
 
 mod admissions;
 pub mod credential;
+pub(crate) mod https;
 pub mod kubeconfig;
 pub mod kubectl;
 pub mod proxy;

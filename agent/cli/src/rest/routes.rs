@@ -146,6 +146,10 @@ pub(super) const ROUTES: &[Route] = &[
     get("/v1/sites/{site}/backups/targets", "listTargets", "backup target list", "[TargetView]"),
     change("put", "/v1/sites/{site}/backups/targets/{target}", "setTarget", "backup target add").objects("target address").flags(TARGET),
     change("delete", "/v1/sites/{site}/backups/targets/{target}", "removeTarget", "backup target remove").objects("target"),
+    get("/v1/sites/{site}/backups/volumes", "listVolumeBackups", "backup volumes list", ""),
+    change("put", "/v1/sites/{site}/backups/volumes/{cluster}", "enableVolumeBackups", "backup volumes enable").objects("cluster").flags("neighbours limit"),
+    change("delete", "/v1/sites/{site}/backups/volumes/{cluster}", "disableVolumeBackups", "backup volumes disable").objects("cluster"),
+    post("/v1/sites/{site}/backups/volumes/{cluster}/restore", "restoreVolumes", "backup volumes restore").objects("cluster claims").flags("on at replace confirm"),
 
     get("/v1/sites/{site}/bundles", "listBundles", "bundle list", "[BundleView]"),
     Route { fixed: "--driver=kubeadm --on-site", ..task("/v1/sites/{site}/bundles", "downloadKubernetes", "bundle build").flags("version! arch allow-untested allow-unverified-images") },

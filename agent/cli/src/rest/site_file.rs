@@ -31,7 +31,7 @@ const ADDON: Rule = Rule::Fields(
 const REGISTRY: Rule =
     Rule::Fields("mirrors mirrors_only insecure", &[("ca", Rule::Inline("-----BEGIN CERTIFICATE-----"))]);
 const CLUSTER: Rule = Rule::Fields(
-    "driver version adopted pods services cni endpoints control_plane nodes selector ignore options grants groups",
+    "driver version adopted pods services cni endpoints control_plane nodes selector ignore options grants groups volume_backups",
     &[("registries", Rule::Each(&REGISTRY)), ("addons", Rule::Each(&ADDON))],
 );
 const TRUST: &[(&str, Rule)] = &[("trust", Rule::Inline("\n"))];

@@ -129,6 +129,7 @@ fn no_local_volume_is_left_behind_without_a_word() {
         let mut site = healed(4, 1, Some(0));
         step(&mut site, 61, &[103]).unwrap();
         after(&mut site, seconds, &[103]);
+        site.wait(1);
         let health = KubernetesHealth { read: site.now, after: site.now, losses, ..Default::default() };
         let upkeep = Upkeep {
             cluster: crate::support::name("blue"),

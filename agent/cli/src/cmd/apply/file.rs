@@ -134,6 +134,9 @@ pub(super) struct ClusterSpec {
     /// Roles in the cluster, by `ADMIN`, `group-NAME`, or one of these with `/NAMESPACE`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub grants: BTreeMap<String, Option<String>>,
+    /// The flags of `qb backup volumes enable`. Any of them turns backups of its volumes on.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub volume_backups: BTreeMap<String, String>,
     /// Groups of nodes by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub groups: BTreeMap<String, GroupSpec>,

@@ -49,6 +49,9 @@ fn current(command: &[&str], site: &SiteFile) -> Option<(Values, bool)> {
         ["alert", "threshold", rule, ..] => (alerts.and_then(|it| it.thresholds.get(rule).cloned()), true),
         ["alert", "channel", "add", name, ..] => (alerts.and_then(|it| it.channels.get(name).cloned()), true),
         ["backup", "target", "add", name, ..] => (backups.and_then(|it| it.targets.get(name).cloned()), true),
+        ["backup", "volumes", "enable", cluster, ..] => {
+            (site.clusters.get(cluster).map(|it| it.volume_backups.clone()), true)
+        }
         ["cluster", "grant", cluster, who, ref flags @ ..] => {
             let namespace = flags.iter().find_map(|flag| flag.strip_prefix("--namespace="));
             let key = namespace.map_or_else(|| who.to_owned(), |namespace| format!("{who}/{namespace}"));
@@ -96,6 +99,9 @@ pub(super) fn of(action: &Action) -> Option<Vec<String>> {
         Action::MaintenanceSet(it) => some(&["node", "policy"], signed::maintenance(it)),
         Action::DrainSet(it) => some(&["node", "drain-policy"], signed::drains(it)),
         Action::BackupSchedule(it) => some(&["backup", "schedule"], signed::schedule(it)),
+        Action::BackupVolumes(it) => {
+            with_flags(&["backup", "volumes", "enable", it.cluster.as_str()], signed::volume_backups(it))
+        }
         Action::HealSet(it) => with_flags(&["heal", "set"], signed::healing(it)),
         Action::AlertThreshold { rule, thresholds } => {
             with_flags(&["alert", "threshold", rule.as_str()], signed::thresholds(thresholds.as_ref()?))

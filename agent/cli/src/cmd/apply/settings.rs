@@ -1,4 +1,4 @@
-//! Reads the settings of a file that have no secret: grants, healing, maintenance, drains, the schedule of backups, and
+//! Reads the settings of a file that have no secret: grants, healing, maintenance, drains, backups, and
 //! thresholds. Their fields are the flags of their commands, so both take the same values.
 
 use qb_model::action::Action;
@@ -8,7 +8,7 @@ use qb_orders::{Request, Site};
 use super::file::SiteFile;
 use crate::args::drain::{DrainArgs, DrainPolicyArgs};
 use crate::cmd::alert::rules::ThresholdArgs;
-use crate::cmd::backup::target;
+use crate::cmd::backup::{target, volumes};
 use crate::cmd::cluster::grant::GrantArgs;
 use crate::cmd::node::policy;
 use crate::cmd::{heal, planning};
@@ -111,6 +111,13 @@ pub(super) fn actions(file: &SiteFile) -> Result<Vec<Action>, CliError> {
         for (key, role) in &spec.grants {
             add(&["clusters", cluster, "grants", key], grant(cluster, key, role.as_ref()))?;
         }
+    }
+    // Their flags check the bounds, and a fleet's check would refuse them.
+    for (cluster, spec) in file.clusters.iter().filter(|(_, spec)| !spec.volume_backups.is_empty()) {
+        let args = arguments::<volumes::EnableArgs>("volume_backups", &spec.volume_backups, &[cluster]);
+        let args =
+            args.map_err(|error| file.origins.locate(&["clusters", cluster, "volume_backups"], error))?;
+        all.push(Action::BackupVolumes(args.policy()));
     }
     Ok(all)
 }

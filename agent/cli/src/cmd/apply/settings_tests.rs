@@ -71,6 +71,10 @@ fn settings_that_differ_become_commands() {
             "{backups: {schedule: {daily: 30}}, drains: {timeout: 600s}}",
             "qb node drain-policy --timeout=10m  + timeout: (unset) -> 10m; qb backup schedule --daily=30  ~ daily: 14 -> 30",
         ),
+        (
+            "clusters: {prod: {volume_backups: {limit: 1M}}}",
+            "qb backup volumes enable prod --limit=1024 --neighbours=1  + limit: (unset) -> 1024  + neighbours: (unset) -> 1",
+        ),
         ("healing: {budget: 2}", "qb heal set --budget=2 --cordon-after=5m  - replace_after: 1h -> (unset)"),
         (
             "clusters: {prod: {grants: {eve/shop: admin, group-ops: view}}}",

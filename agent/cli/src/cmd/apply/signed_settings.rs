@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use qb_model::action::{Channel, Holder, Standing, Target};
+use qb_model::action::{Channel, Holder, Standing, Target, VolumeBackups};
 use qb_model::care::{HealingPolicy, MaintenancePolicy, RoleGrant};
 use qb_model::drain::DrainChoices;
 use qb_model::fields::Values;
@@ -56,6 +56,10 @@ pub(super) fn schedule(it: &Schedule) -> Values {
         ("daily", it.daily.to_string()),
         ("monthly", it.monthly.to_string()),
     ])
+}
+
+pub(super) fn volume_backups(it: &VolumeBackups) -> Values {
+    fields([("neighbours", it.neighbours.to_string()), ("limit", unless_zero(it.kib_per_s))])
 }
 
 pub(super) fn maintenance(it: &MaintenancePolicy) -> Values {
@@ -163,6 +167,11 @@ pub(super) fn describe(file: &mut SiteFile, (id, site): (SiteId, &VerifiedSite),
             Standing::Channel(it) => {
                 let all = channel(&it).into_iter().chain(holders("channel", &it.name, &it.senders));
                 file.alerts.get_or_insert_default().channels.insert(it.name.to_string(), all.collect());
+            }
+            Standing::VolumeBackups(it) if it.enabled => {
+                if let Some(cluster) = file.clusters.get_mut(it.cluster.as_str()) {
+                    cluster.volume_backups = volume_backups(&it);
+                }
             }
             Standing::Grant(it) if it.until_ms.is_none() => {
                 if let Some(cluster) = file.clusters.get_mut(it.cluster.as_str()) {

@@ -18,7 +18,7 @@ use super::expectation;
 use super::follow::{Goal, follow};
 
 /// The named nodes of a cluster, sorted.
-fn find_members<'a>(
+pub(in crate::cmd) fn find_members<'a>(
     nodes: &'a [NodeView],
     names: &[String],
     cluster: &Name,

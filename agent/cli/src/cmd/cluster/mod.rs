@@ -32,6 +32,7 @@ use qb_orders::Request;
 
 use crate::args::drain::DrainArgs;
 use crate::args::filter::FilterArgs;
+use crate::cmd::backup::volumes::{MoveArgs, detach_and_move};
 use crate::cmd::checked;
 use crate::cmd::fleet::scope::one_site_only;
 use crate::cmd::work::{Source, Work};
@@ -106,7 +107,11 @@ Exit codes: 0 healthy, 1 unhealthy, 4 unknown, 5 being built, restored or delete
     #[command(after_help = "Examples:
   qb cluster detach clus100 lyon-r1-02 --plan
   qb cluster detach clus100 lyon-r1-02 lyon-r2-02
-  qb cluster detach clus100 lyon-r1-02 --delete-emptydir-data")]
+  qb cluster detach clus100 lyon-r1-02 --delete-emptydir-data
+  qb cluster detach clus100 lyon-r1-02 --move-volumes-to lyon-r2-02 --with spare
+
+Local volumes stay behind unless you move them. A move needs `qb backup volumes enable`. After an
+interruption, run the same command again.")]
     Detach {
         /// The cluster
         cluster: Name,
@@ -116,6 +121,9 @@ Exit codes: 0 healthy, 1 unhealthy, 4 unknown, 5 being built, restored or delete
         /// Choices for the drains.
         #[command(flatten)]
         drain: DrainArgs,
+        /// Where its local volumes go.
+        #[command(flatten)]
+        volumes: MoveArgs,
     },
     /// Upgrade a cluster to a newer version of Kubernetes
     Upgrade(UpgradeArgs),
@@ -342,9 +350,13 @@ pub async fn run(ctx: &Ctx, verb: ClusterCommand) -> Result<(), CliError> {
         ClusterCommand::Workloads { cluster } => workloads::run(&mut session, &cluster).await,
         ClusterCommand::Health { cluster } => health::health(&mut session, &cluster).await,
         ClusterCommand::Attach(args) => attach::run(&mut session, args.request()?, args.auto).await,
-        ClusterCommand::Detach { cluster, nodes, drain } => {
-            detach(&mut session, &cluster, nodes, drain.choices()).await
-        }
+        ClusterCommand::Detach { cluster, nodes, drain, volumes } => match &volumes.move_volumes_to {
+            Some(to) => {
+                let (nodes, flags) = (crate::prompt::names_or_stdin(nodes)?, (&volumes, drain.choices()));
+                Box::pin(detach_and_move(&mut session, &cluster, (&nodes, to), flags)).await
+            }
+            None => detach(&mut session, &cluster, nodes, drain.choices()).await,
+        },
         ClusterCommand::Restore(args) => backup::restore(&mut session, &args).await,
         ClusterCommand::ReplaceEtcd(args) => Box::pin(replace_etcd::run(&mut session, &args)).await,
         ClusterCommand::Recover(args) => Box::pin(recover::run(&mut session, &args)).await,

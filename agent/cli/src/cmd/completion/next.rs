@@ -112,7 +112,7 @@ fn live(path: &[&str], id: &str, used: &[String]) -> Option<NameKind> {
         (["node", _], "node" | "nodes") | (["agent", "upgrade"], "first") => NameKind::Nodes,
         (["cluster", "create"], _) => return None,
         (["cluster", "attach"], "nodes" | "control_plane") | (["preflight"], "nodes") => NameKind::Pool,
-        (["cluster", "detach"], "nodes") => NameKind::Members(first()),
+        (["cluster", "detach"], "nodes" | "move_volumes_to") => NameKind::Members(first()),
         (["cluster", _], "cluster") => NameKind::Clusters,
         (["preflight", "explain"], _) => NameKind::Codes,
         (["intent", _], "intent") => NameKind::Intents,

@@ -147,8 +147,8 @@ async fn sign(
     order: &mut Maintenance,
     choices: DrainChoices,
     nodes: &[NodeView],
+    mut confirm: Confirm,
 ) -> Result<Option<IntentView>, CliError> {
-    let mut confirm = Confirm::YesNo;
     loop {
         let (before, plain) = (session.verified().await?, Action::NodeMaintain(order.clone()));
         let change = Change { confirm, ..Change::new(plain.clone().with_drain(choices), typed_command()) };
@@ -185,15 +185,42 @@ pub(in crate::cmd) async fn order(session: &mut Session<'_>, mut wanted: Maintai
         CliError::usage("The maintenance window does not open before the order expires.")
             .remedy("give it more time with --for")
     })?;
-    let Some(view) = sign(session, &mut order, choices, &nodes).await? else { return Ok(()) };
-    let (name, count) = (order.name.clone(), order.nodes.len());
-    let what = format!("{name}, {} of {}", order.task.word(), plural(count, "machine"));
-    let object = ObjectId::of(&Action::NodeMaintain(order));
+    let Some(view) = sign(session, &mut order, choices, &nodes, Confirm::YesNo).await? else { return Ok(()) };
+    let what = format!("{}, {} of {}", order.name, order.task.word(), plural(order.nodes.len(), "machine"));
     if opens > begun {
         let begins = session.ctx.out.clock().moment(opens);
         return session.finish(&view, &format!("{what}, begins {begins}"), Some(LIST));
     }
     session.finish(&view, &what, None)?;
+    follow(session, &view, order).await
+}
+
+/// Drains one node now, as a step of a change that the user has confirmed, and waits for that.
+pub(in crate::cmd) async fn drain(
+    session: &mut Session<'_>,
+    node: &NodeView,
+    choices: DrainChoices,
+    nodes: &[NodeView],
+) -> Result<(), CliError> {
+    let site = session.verified().await?;
+    let mut order = Maintenance {
+        name: free_name(&site, nodes)?,
+        task: Task::Drain,
+        nodes: vec![node.id],
+        batch: 1,
+        window: String::new(),
+        until_ms: now().plus(DAY_MS),
+        every_days: 0,
+    };
+    let Some(view) = sign(session, &mut order, choices, nodes, Confirm::Done).await? else { return Ok(()) };
+    session.print_accepted(&view, &format!("{}, drain of {}", order.name, node.name));
+    follow(session, &view, order).await
+}
+
+/// Waits until all machines of an accepted order are done.
+async fn follow(session: &mut Session<'_>, view: &IntentView, order: Maintenance) -> Result<(), CliError> {
+    let (name, count) = (order.name.clone(), order.nodes.len());
+    let object = ObjectId::of(&Action::NodeMaintain(order));
     let limit = TIME_PER_NODE.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX));
     let observe = async |session: &Session<'_>| {
         let nodes = session.api.nodes().await?;

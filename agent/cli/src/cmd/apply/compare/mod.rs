@@ -74,7 +74,7 @@ pub(super) fn differing(subject: &str, old: &Values, mut wanted: Changes) -> (Ch
 }
 
 /// Compares a [resolved](resolve) description with a site. Settings come first, since upgrades follow their policies, and
-/// grants last.
+/// those that need their cluster last.
 ///
 /// # Errors
 /// The description is invalid or contradicts itself. The error names file and line.
@@ -86,8 +86,9 @@ pub(super) fn compare<'a>(
 ) -> Result<Comparison<'a>, CliError> {
     let (changes, conflicts, extra, described) = Default::default();
     let mut all = Comparison { site, software, watched, changes, conflicts, extra, described };
-    let (grants, settings): (Vec<_>, Vec<_>) =
-        settings::actions(wanted)?.into_iter().partition(|action| matches!(action, Action::ClusterGrant(_)));
+    let needs_cluster =
+        |action: &Action| matches!(action, Action::ClusterGrant(_) | Action::BackupVolumes(_));
+    let (last, settings): (Vec<_>, Vec<_>) = settings::actions(wanted)?.into_iter().partition(needs_cluster);
     settings.into_iter().for_each(|action| all.setting(action));
     all.labels(wanted);
     let places =
@@ -98,7 +99,7 @@ pub(super) fn compare<'a>(
         let members = Vec::from_iter(places.iter().filter(|(_, of)| *of == name).map(|(node, _)| *node));
         all.cluster(name, wanted, &members)?;
     }
-    grants.into_iter().for_each(|action| all.setting(action));
+    last.into_iter().for_each(|action| all.setting(action));
     Ok(all)
 }
 

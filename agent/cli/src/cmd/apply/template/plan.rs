@@ -152,6 +152,12 @@ fn check(wanted: &mut SiteFile) -> Result<Vec<Wanted>, CliError> {
             return Err(at(CliError::usage(text)
                 .remedy("remove `adopted`, and run at each site: qb cluster adopt CLUSTER NODES")));
         }
+        if !spec.volume_backups.is_empty() {
+            let text = "A template cannot turn on backups of volumes, since sites of release 0.3 could not read that order.";
+            return Err(at(CliError::usage(text).remedy(format!(
+                "remove `volume_backups`, and run for each site: qb --site NAME backup volumes enable {name}"
+            ))));
+        }
         let is_bare = spec.options.is_empty() && spec.addons.is_empty() && spec.grants.is_empty();
         if let Some(driver) =
             spec.driver.as_ref().filter(|driver| !is_bare && !capabilities(driver).kubernetes)

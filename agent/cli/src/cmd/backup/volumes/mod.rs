@@ -1,7 +1,9 @@
 //! `qb backup volumes`: backups of the contents of local volumes.
 
 mod list;
+mod moving;
 mod offline;
+mod pinned;
 mod restore;
 
 use std::path::PathBuf;
@@ -17,6 +19,8 @@ use crate::error::CliError;
 use crate::text::typed_command;
 
 pub(in crate::cmd) use list::await_requested;
+pub use moving::MoveArgs;
+pub(in crate::cmd) use moving::detach_and_move;
 
 /// The verbs of `qb backup volumes`.
 #[derive(Debug, clap::Subcommand)]
@@ -33,16 +37,7 @@ pub enum VolumesCommand {
 
 Each node backs up its hostPath and local volumes with restic, to all targets and to other machines
 of the site, as often as `qb backup schedule` says.")]
-    Enable {
-        /// The cluster
-        cluster: Name,
-        /// How many other machines of the site keep a copy of each node's volumes
-        #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(0..=2))]
-        neighbours: u8,
-        /// Each node's bandwidth limit in KiB/s, or with a unit such as 10M [default: no limit]
-        #[arg(long, value_name = "KIB", value_parser = values::kib_per_second)]
-        limit: Option<u32>,
-    },
+    Enable(EnableArgs),
     /// Stop backing up a cluster's volumes; existing backups are kept
     #[command(after_help = "Examples:
   qb backup volumes disable prod
@@ -84,6 +79,27 @@ of the site, as often as `qb backup schedule` says.")]
     Password(OfflineArgs),
 }
 
+/// `qb backup volumes enable`.
+#[derive(Debug, clap::Args)]
+pub struct EnableArgs {
+    /// The cluster
+    cluster: Name,
+    /// How many other machines of the site keep a copy of each node's volumes
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(0..=2))]
+    neighbours: u8,
+    /// Each node's bandwidth limit in KiB/s, or with a unit such as 10M [default: no limit]
+    #[arg(long, value_name = "KIB", value_parser = values::kib_per_second)]
+    limit: Option<u32>,
+}
+
+impl EnableArgs {
+    /// The policy that is signed.
+    pub(in crate::cmd) fn policy(self) -> VolumeBackups {
+        let Self { cluster, neighbours, limit } = self;
+        VolumeBackups { cluster, enabled: true, neighbours, kib_per_s: limit.unwrap_or(0) }
+    }
+}
+
 /// Repositories at a target, and the key that opens them.
 #[derive(Debug, clap::Args)]
 pub struct OfflineArgs {
@@ -100,16 +116,13 @@ pub struct OfflineArgs {
 impl VolumesCommand {
     /// Whether it changes the site by an intent.
     pub(super) fn changes(&self) -> bool {
-        matches!(self, Self::Enable { .. } | Self::Disable { .. } | Self::Restore(_))
+        matches!(self, Self::Enable(_) | Self::Disable { .. } | Self::Restore(_))
     }
 }
 
 pub(super) async fn run(ctx: &Ctx, verb: VolumesCommand) -> Result<(), CliError> {
     match verb {
-        VolumesCommand::Enable { cluster, neighbours, limit } => {
-            set(ctx, VolumeBackups { cluster, enabled: true, neighbours, kib_per_s: limit.unwrap_or(0) })
-                .await
-        }
+        VolumesCommand::Enable(args) => set(ctx, args.policy()).await,
         VolumesCommand::Disable { cluster } => {
             set(ctx, VolumeBackups { cluster, enabled: false, neighbours: 0, kib_per_s: 0 }).await
         }

@@ -1,8 +1,8 @@
 //! `qb backup volumes restore`.
 
 use base64::Engine as _;
-use qb_model::Name;
 use qb_model::action::{Action, VolumeRestore};
+use qb_model::{Digest, HostName, Name, NodeId};
 use qb_portal::view::VolumeRestoreView;
 use qb_targets::restic::RepositoryName;
 use zeroize::Zeroizing;
@@ -70,6 +70,18 @@ async fn password(session: &Session<'_>, name: &str, key: &Name) -> Result<Zeroi
     result
 }
 
+/// Opens the password of a repository with a key of this computer, and seals it to a node.
+pub(super) async fn sealed_password(
+    session: &Session<'_>,
+    repository: &str,
+    key: &Name,
+    node: NodeId,
+) -> Result<Vec<String>, CliError> {
+    let password = password(session, repository, key).await?;
+    let holder = qb_backup::seal_secret(session.site.config.id, repository, node, &password);
+    Ok(holder.map_err(|e| CliError::failed(sentence(&e.to_string())))?.sealed)
+}
+
 pub(super) async fn run(session: &mut Session<'_>, args: &RestoreArgs) -> Result<(), CliError> {
     let nodes = checked::nodes(session).await?;
     let node = find_member(&nodes, &args.on)?;
@@ -82,9 +94,7 @@ pub(super) async fn run(session: &mut Session<'_>, args: &RestoreArgs) -> Result
         at.map(|text| id::until(text, &session.ctx.out.clock()).ok_or_else(|| invalid(text))).transpose()?;
     let (repository, mut sealed) = (args.from.clone().unwrap_or_default(), Vec::new());
     if let Some(key) = &args.with {
-        let password = password(session, &repository, key).await?;
-        let holder = qb_backup::seal_secret(session.site.config.id, &repository, node.id, &password);
-        sealed = holder.map_err(|e| CliError::failed(sentence(&e.to_string())))?.sealed;
+        sealed = sealed_password(session, &repository, key, node.id).await?;
     }
     let order = VolumeRestore {
         cluster: args.cluster.clone(),
@@ -105,19 +115,27 @@ pub(super) async fn run(session: &mut Session<'_>, args: &RestoreArgs) -> Result
     if session.ctx.globals.no_wait {
         return Ok(());
     }
-    let intent = view.digest.to_string();
-    let observe = async |session: &Session<'_>| {
-        let nodes = session.api.volume_backups().await?.nodes.into_iter();
-        let mut restores = nodes.filter(|it| it.host == node.name.as_str()).filter_map(|it| it.restore);
-        Ok::<VolumeRestoreView, CliError>(restores.find(|it| it.intent == intent).unwrap_or_default())
-    };
+    await_restore(session, &node.name, view.digest).await.map(drop)
+}
+
+/// Prints the lines of a node's restore until it has ended, and returns them. Fails if the restore does.
+pub(super) async fn await_restore(
+    session: &mut Session<'_>,
+    host: &HostName,
+    intent: Digest,
+) -> Result<Vec<String>, CliError> {
+    // The result is kept from the last answer, since a node that misses a further question would seem to have no errors.
+    let (intent, ended) = (intent.to_string(), std::sync::OnceLock::new());
     until_done(session, WAIT, LIST, async |session: &Session<'_>| {
-        observe(session).await.map(|it| (it.lines, it.is_done))
+        let nodes = session.api.volume_backups().await?.nodes.into_iter();
+        let mut restores = nodes.filter(|it| it.host == host.as_str()).filter_map(|it| it.restore);
+        let restore = restores.find(|it| it.intent == intent).unwrap_or_default();
+        Ok((restore.lines.clone(), restore.is_done && ended.set(restore).is_ok()))
     })
     .await?;
-    let errors = observe(session).await?.errors;
+    let VolumeRestoreView { lines, errors, .. } = ended.into_inner().unwrap_or_default();
     if errors.is_empty() {
-        return Ok(());
+        return Ok(lines);
     }
     let text = sentence(&clean(&format!("the restore failed: {}", errors.join("; "))));
     Err(CliError::failed(text)

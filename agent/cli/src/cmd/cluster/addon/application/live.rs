@@ -1,30 +1,23 @@
 //! Reads a cluster's API through a tunnel, with the user's own rights: its kinds, and single objects.
 
 use std::path::Path;
-use std::sync::Arc;
-use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use qb_drivers::addons::Addon;
 use qb_drivers::addons::application::stored_progress;
-use qb_fetch::reqwest::{Client, StatusCode, Url, redirect};
+use qb_fetch::reqwest::{Client, StatusCode, Url};
 use qb_model::Name;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ClientConfig, RootCertStore};
 use serde_json::Value;
 
 use super::kinds::{Resource, Served, text, title};
-use crate::access::credential::{self, Credential};
 use crate::access::kubeconfig::session_kubeconfig;
 use crate::access::kubectl::TemporaryKubeconfig;
 use crate::access::proxy::Proxy;
+use crate::access::{credential, https};
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::text::clean;
 
-/// Longest time for one request.
-const TIMEOUT: Duration = Duration::from_secs(60);
 /// Most bytes of an answer: twice the largest object.
 const ANSWER_BYTES: usize = 6 << 20;
 /// Requests side by side.
@@ -36,20 +29,6 @@ pub(super) struct Api {
     client: Client,
     server: Url,
     kubeconfig: TemporaryKubeconfig,
-}
-
-fn client(credential: &Credential) -> anyhow::Result<Client> {
-    let certificates =
-        |pem: &str| CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(certificates(&credential.authority)?);
-    let key = PrivateKeyDer::from_pem_slice(credential.key.as_bytes())?;
-    let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_client_auth_cert(certificates(&credential.certificate)?, key)?;
-    let builder = Client::builder().tls_backend_preconfigured(tls).redirect(redirect::Policy::none());
-    Ok(builder.no_proxy().timeout(TIMEOUT).build()?)
 }
 
 fn unreadable(cluster: &Name, error: CliError) -> CliError {
@@ -72,7 +51,7 @@ impl Api {
                 |e: anyhow::Error| CliError::failed(format!("The certificate cannot be used: {e}."));
             let api = Self {
                 cluster: cluster.clone(),
-                client: client(&credential).map_err(invalid)?,
+                client: https::client(&credential).map_err(invalid)?,
                 server: server.parse::<Url>().map_err(|e| invalid(e.into()))?,
                 kubeconfig: TemporaryKubeconfig::write(session.ctx, &file)?,
             };
