@@ -180,7 +180,7 @@ impl Move<'_> {
         let leaves = format!("{} leaves {cluster}", self.old.name);
         if !answers(self.old) {
             // It returns to the pool only when it is back.
-            let next = format!("if it is gone for good, qb node revoke {}", self.old.name);
+            let next = format!("if it is gone permanently, qb node revoke {}", self.old.name);
             return session.finish(&view, &leaves, Some(&next));
         }
         session.print_accepted(&view, &leaves);
