@@ -146,7 +146,9 @@ impl Move<'_> {
             return Err(CliError::refused("Several owners must sign a restore at this site, so one command cannot move volumes.")
                 .remedy("run `qb node drain`, `qb cluster backup` and `qb backup volumes restore --replace`, and then detach the node"));
         }
-        session.plan_draft(&self.detach(), &site).await?;
+        if !self.is_leaving() {
+            session.plan_draft(&self.detach(), &site).await?;
+        }
         self.await_earlier_restores(session).await?;
         let pinned = pinned::read(session, cluster, &self.old.name).await?;
         let repository = match pinned.movable.is_empty() {
@@ -175,6 +177,12 @@ impl Move<'_> {
                 format!("{} was not detached, and may stay drained. To continue: {command}", self.old.name);
             Box::pin(self.move_claims(session, source)).await.inspect_err(|_| ctx.out.hint(&stopped))?;
         }
+        if self.is_leaving() && ctx.out.documents() {
+            return ctx.out.document(&json!({"v": 1, "changes": lines, "command": command}));
+        } else if self.is_leaving() {
+            ctx.out.hint(&format!("{} was already leaving {cluster}.", self.old.name));
+            return Ok(());
+        }
         session.refresh_verified().await?;
         let Some(view) = session.change(&self.detach()).await? else { return Ok(()) };
         let leaves = format!("{} leaves {cluster}", self.old.name);
@@ -185,6 +193,11 @@ impl Move<'_> {
         }
         session.print_accepted(&view, &leaves);
         follow(session, &view, cluster, Goal::Left(vec![self.old.id])).await
+    }
+
+    /// Whether the old node has been detached already. The site would refuse a second detach.
+    fn is_leaving(&self) -> bool {
+        self.old.state == NodeState::Detaching
     }
 
     /// A step that was confirmed with the plan.
