@@ -175,7 +175,8 @@ impl Move<'_> {
         if let Some(source) = source {
             let stopped =
                 format!("{} was not detached, and may stay drained. To continue: {command}", self.old.name);
-            Box::pin(self.move_claims(session, source)).await.inspect_err(|_| ctx.out.hint(&stopped))?;
+            let moved = Box::pin(self.move_claims(session, source, args.from.as_deref())).await;
+            moved.inspect_err(|_| ctx.out.hint(&stopped))?;
         }
         if self.is_leaving() && ctx.out.documents() {
             return ctx.out.document(&json!({"v": 1, "changes": lines, "command": command}));
@@ -309,13 +310,19 @@ impl Move<'_> {
         Ok(last.into_inner().unwrap_or_default())
     }
 
-    /// `source` is the old node's repository, and its password sealed to the new node.
+    /// `source` is the old node's repository, and its password sealed to the new node. `typed` is the value of `--from`.
     async fn move_claims(
         &self,
         session: &mut Session<'_>,
         source: (String, Vec<String>),
+        typed: Option<&str>,
     ) -> Result<(), CliError> {
         let last = if self.is_lost { None } else { Some(self.last_backup(session).await?) };
+        // A node that was attached again may have begun its new repository only now. The former one has older data.
+        if last.is_some() && self.repository(session, typed).await? != source.0 {
+            let text = format!("The last backup of {} went to a new repository.", self.old.name);
+            return Err(CliError::failed(text).remedy(self.command.clone()));
+        }
         // A claim may have been made or moved since the plan.
         let claims = pinned::read(session, self.cluster, &self.old.name).await?.movable;
         for claim in &claims {
@@ -351,7 +358,7 @@ impl Move<'_> {
                         self.old.name
                     );
                     return Err(CliError::failed(clean(&text)).remedy(format!(
-                        "find that backup with `{LIST}`, and restore it: qb backup volumes restore --help"
+                        "before you continue, find that backup with `{LIST}`, and restore it: qb backup volumes restore --help"
                     )));
                 }
                 Some(_) => {}

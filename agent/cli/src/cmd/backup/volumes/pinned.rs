@@ -15,6 +15,9 @@ use crate::context::session::Session;
 use crate::error::CliError;
 use crate::text::clean;
 
+const MISSING: &str =
+    "its PersistentVolume is missing; if it was on this node, run `qb backup volumes restore --replace`";
+
 #[derive(Deserialize)]
 struct Volume {
     metadata: ObjectMeta,
@@ -36,6 +39,13 @@ struct VolumeSpec {
 struct Claim {
     metadata: ObjectMeta,
     spec: ClaimSpec,
+    status: ClaimStatus,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ClaimStatus {
+    phase: String,
 }
 
 #[derive(Default, Deserialize)]
@@ -61,15 +71,21 @@ fn select(host: &str, nodes: &[Node], volumes: &[Volume], claims: &[Claim]) -> P
     let own = nodes.iter().find(|node| node.metadata.name == host).unwrap_or(&gone);
     let by_name = BTreeMap::from_iter(volumes.iter().map(|it| (it.metadata.name.as_str(), &it.spec)));
     let mut pinned = Pinned::default();
-    for Claim { metadata, spec } in claims {
-        let Some(volume) = by_name.get(spec.volume_name.as_str()) else { continue };
+    for Claim { metadata, spec, status } in claims {
+        let name = format!("{}/{}", metadata.namespace, metadata.name);
+        let Some(volume) = by_name.get(spec.volume_name.as_str()) else {
+            // A restore may have failed between deleting the volume and creating it. Nothing says where it was.
+            if status.phase == "Lost" {
+                pinned.staying.push((name, MISSING));
+            }
+            continue;
+        };
         let (affinity, owner) = (&volume.node_affinity, &volume.claim_ref);
         let is_elsewhere = nodes.iter().any(|node| node.metadata.name != host && affinity.allows(node));
         let is_its = (&owner.namespace, &owner.name) == (&metadata.namespace, &metadata.name);
         if !is_its || is_elsewhere || !affinity.allows(own) {
             continue;
         }
-        let name = format!("{}/{}", metadata.namespace, metadata.name);
         if metadata.annotations.get("backup.qb.io/exclude").is_some_and(|value| value == "true") {
             pinned.staying.push((name, "it is excluded from backups"));
         } else if volume.host_path.or(volume.local).is_none() || volume.volume_mode == "Block" {
@@ -137,6 +153,18 @@ mod tests {
     use serde_json::{Value, from_value, json};
 
     use super::*;
+
+    #[test]
+    fn a_claim_that_has_lost_its_volume_is_named() {
+        let claims = ["Lost", "Pending"].map(|phase| {
+            let metadata = json!({"namespace": "a", "name": phase.to_lowercase()});
+            let claim =
+                json!({"metadata": metadata, "spec": {"volumeName": "gone"}, "status": {"phase": phase}});
+            from_value::<Claim>(claim).unwrap()
+        });
+        let expected = Pinned { movable: Vec::new(), staying: vec![("a/lost".to_owned(), MISSING)] };
+        assert_eq!(select("old", &[], &[], &claims), expected);
+    }
 
     #[test]
     fn only_claims_that_no_other_node_reaches_are_moved() {
