@@ -67,7 +67,7 @@ fn request(state: &SiteState, cites: &Citation, key: Digest) -> Result<KeyReques
 /// Answers a member's request for the key with an id, of the secret in an intent. None if this node lacks the key.
 ///
 /// # Errors
-/// The node may not read the secret, or this node's executor cannot be asked.
+/// The node may not read the secret, this node has yet to open the key, or its executor cannot be asked.
 pub async fn provide(
     node: &Node,
     to: NodeId,
@@ -75,15 +75,22 @@ pub async fn provide(
 ) -> Result<Option<Holder>, String> {
     let allowed = |state: &SiteState| {
         let member = membership(state, &to).filter(|member| in_use(state, &member.0).contains(&cites))?;
-        secrets(state, &cites, &member).iter().any(|(_, secret)| secret.key == id).then_some(member.2)
+        let wanted = secrets(state, &cites, &member).into_iter().find(|(_, secret)| secret.key == id)?;
+        Some((member.2, wanted))
     };
     node.wait_state(CATCH_UP, |state| allowed(state).is_some()).await;
     let state = node.site();
-    let attached =
+    let (attached, (scope, secret)) =
         allowed(&state).ok_or("the requesting node is not among the members that may read the secret")?;
     let attached = grounds::cited(&state, &attached).ok_or(MISSING)?;
     let exec = node.exec.get().and_then(|exec| exec.remote()).ok_or("the executor is not up yet")?;
-    exec.hand_over_secret_key(request(&state, &cites, id)?, to, attached).await.map_err(|e| e.to_string())
+    let handed = exec.hand_over_secret_key(request(&state, &cites, id)?, to, attached).await;
+    let handed = handed.map_err(|e| e.to_string())?;
+    // The order does not say who has the bootstrap key, so the requester would take "not opened yet" for "lost".
+    if handed.is_none() && bootstrap::open_key(node, &scope, &secret).is_ok_and(|key| key.is_some()) {
+        return Err("it has not opened the key yet".to_owned());
+    }
+    Ok(handed)
 }
 
 /// Asks the other control plane nodes, also those that are leaving. None if all have answered that they lack the key.
