@@ -233,7 +233,8 @@ impl Move<'_> {
 
     /// The old node's repository. It has another one for each time that it was attached.
     async fn repository(&self, session: &Session<'_>, typed: Option<&str>) -> Result<String, CliError> {
-        let (site, view) = (session.verified().await?, session.api.volume_backups().await?);
+        let (charter, view) = (session.ctx.charter(&session.site)?, session.api.volume_backups().await?);
+        let site = (&charter.body().name, charter.site_id());
         let (cluster, host) = (self.cluster, &self.old.name);
         if !self.is_lost && view.enabled.iter().all(|name| name != cluster.as_str()) {
             return Err(CliError::refused(format!(
@@ -242,8 +243,7 @@ impl Move<'_> {
             .remedy(format!("qb backup volumes enable {cluster}")));
         }
         let is_own = |name: &&str| {
-            RepositoryName::parse(name)
-                .is_some_and(|it| it.is_of((&site.name, session.site.config.id), cluster, self.old.id))
+            RepositoryName::parse(name).is_some_and(|it| it.is_of(site, cluster, self.old.id))
                 && typed.is_none_or(|typed| typed == *name)
         };
         match Vec::from_iter(view.repositories.iter().map(|it| it.name.as_str()).filter(is_own)).as_slice() {
