@@ -201,7 +201,7 @@ pub(super) struct Sent {
     pub(super) count: usize,
     /// The numbers and authors of the orders whose parts neither the relay nor this computer has.
     pub(super) incomplete: Vec<(u64, Name)>,
-    /// The number from which the relay has every entry. None if it has no archive, or this key may not add to it.
+    /// The number from which the relay has every entry. None if this key may not add to its archive.
     complete_from: Option<u64>,
 }
 
@@ -298,6 +298,7 @@ async fn send_archive(fleet: &FleetSession<'_>, archive: &Archive, sent: &mut Se
             Err(error)
                 if error.problem.as_ref().is_some_and(|it| it.status == 404) && piece.entries.is_empty() =>
             {
+                sent.complete_from = Some(0);
                 return Ok(());
             }
             answer => answer?,
