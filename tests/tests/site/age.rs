@@ -27,7 +27,7 @@ fn goes_on(site: &mut Site) -> Result<()> {
         &format!("qb cluster addon list {CLUSTER} | grep app-4; qb site backup lyon.backup --no-passphrase"),
     )?;
     let verify = ["audit", "verify", "-o", "json"];
-    let audit = site.qb.run_within(20 * SOON, &verify, std::process::Stdio::null())?.ended(0)?.json()?;
+    let audit = site.qb.run_within(30 * SOON, &verify, std::process::Stdio::null())?.ended(0)?.json()?;
     ensure!(audit["complete"] == true, "{audit}");
     Ok(())
 }

@@ -76,7 +76,7 @@ fn colleague(site: &Site) -> Result<()> {
         sed -i "/\"doors\"/{n;s/: \".*\"/: \"$(ana key export-public)\"/}" ana/known/work.json
         cp ana/known/work.json replaced
         fails 0 'confirms that .* is a member' ana node list
-        sed "/\"head\": {/,/}/d; /\"head\"/d; 1a\"head\": {\"index\": 9999, \"hash\": \"$(ana key export-public)\"}," replaced >ana/known/work.json
+        sed "/\"head\": {/,/}/d; /\"head\"/d; 1a\"head\": {\"index\": 99999999, \"hash\": \"$(ana key export-public)\"}," replaced >ana/known/work.json
         fails 4 "replaced-door $DOOR" ana node list
         ana site use work --replaced-door "$DOOR"; fails 0 'First connection' ana node list
         ana key lock; fails 2 passphrase ana node list

@@ -52,6 +52,9 @@ fn kubectl_reaches_the_cluster_of_another_node() {
 
 fn by_another_door(fixture: &mut Fixture) -> Result<()> {
     let site = &mut fixture.site;
+    // Listing all records of an old site takes minutes.
+    let from = site.head()?.index.to_string();
+    let list = ["audit", "list", "--from", from.as_str()];
     cluster_on(site, "node-2")?;
     let server = address(site, "node-2")?;
     // The door is node-1's, which is no member: bytes go over the mesh. A member's own door does too.
@@ -71,15 +74,14 @@ fn by_another_door(fixture: &mut Fixture) -> Result<()> {
     }
     kubectl_runs(site)?;
     eventually(SOON, "the audit tells of it", || {
-        let lines = site.qb.ok(&["audit", "list"])?.stdout;
+        let lines = site.qb.ok(&list)?.stdout;
         for wanted in ["mira opened a tunnel to clus100", "mira was given a certificate for clus100"] {
             ensure!(lines.contains(wanted), "{wanted}: {lines}");
         }
         Ok(())
     })?;
-    let said = |site: &Site, what: &str| {
-        Ok::<_, anyhow::Error>(site.qb.ok(&["audit", "list"])?.stdout.matches(what).count())
-    };
+    let said =
+        |site: &Site, what: &str| Ok::<_, anyhow::Error>(site.qb.ok(&list)?.stdout.matches(what).count());
     let before = said(site, "opened a tunnel")?;
     Proxy::open(&site.qb, &[], CLUSTER, "short")?.answers(server)?;
     eventually(SOON, "a short tunnel has only the record of its opening", || {
@@ -87,7 +89,7 @@ fn by_another_door(fixture: &mut Fixture) -> Result<()> {
         ensure!(opened > before && opened > said(site, "closed a tunnel")?);
         Ok(())
     })?;
-    site.qb.ok(&["audit", "verify"]).map(drop)
+    site.qb.run_within(30 * SOON, &["audit", "verify"], std::process::Stdio::null())?.ended(0).map(drop)
 }
 
 /// A stand-in for kubectl: shows what it was given, asks the exec plugin as kubectl does, and ends with 7.

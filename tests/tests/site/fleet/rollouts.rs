@@ -64,7 +64,7 @@ fn a_resume_that_would_leave_a_rollout_halted_is_not_signed() {
             # While an order is open there, qb does not judge by the report, and the site itself refuses.
             qb node label absent a=b --all-sites -y --no-wait
             qb cluster set prod pod-security=baseline --all-sites --waves 1 --canary lyon --soak 1s -y
-            qb fleet order list -o name | sort -n | tail -n 1 >order",
+            qb fleet order list --in-force -o name | sort -n | tail -n 1 >order",
         )?;
         fleet.soon(&row("lyon", "failed"))?;
         fleet.shell(r#"fails 3 'every site of wave 1 has failed' qb fleet order resume "$(cat order)" --max-failures 1 -y"#)
@@ -76,7 +76,7 @@ fn a_repaired_canary_is_tried_again_and_the_rollout_goes_on() {
     Fleet::test(186, |fleet| {
         fleet.join("lyon", 1, &[])?;
         fleet.join("nice", 1, &[])?;
-        let newest = "qb fleet order list -o name | sort -n | tail -n 1";
+        let newest = "qb fleet order list --in-force -o name | sort -n | tail -n 1";
         fleet.shell(&format!(
             "qb fleet limit lyon --refuse heal.pause -y
             qb heal pause --all-sites --waves 1 --canary lyon --soak 1s -y; {newest} >order"

@@ -34,6 +34,7 @@ fn cells_tabs_and_commit_ids_arrive_as_they_were_written() {
         ] {
             fs::write(fleet.dir.join(path), text)?;
         }
+        let from = fleet.site("lyon")?.head()?.index;
         fleet.shell(&format!(
             r#"PATH="{PROGRAMS}:$PATH"
             qb cluster create prod --bundle k8s.qbb --all-sites -y --wait=60s
@@ -43,7 +44,7 @@ fn cells_tabs_and_commit_ids_arrive_as_they_were_written() {
             qb --site lyon cluster addon set prod tab -f tab.yaml -y --no-wait
             qb --site lyon site export >signed
             for value in '"Store #12"' '"01250"' '"NO"' "\"'s-Hertogenbosch\"" '\tb;'; do grep -F -- "$value" signed; done
-            qb --site lyon audit list -o csv | grep -E '[0-9]{{4}}-..-..T..:..:..[+-]..:..,'
+            qb --site lyon audit list --from {from} -o csv | grep -E '[0-9]{{4}}-..-..T..:..:..[+-]..:..,'
             qb --site lyon apply -f site.yaml --plan"#
         ))?;
         fleet.soon("qb apply -f shops --plan")?;
