@@ -1,7 +1,7 @@
 //! PostgreSQL writes numbered rows to a claim on a worker. All machines burn, and every row up to the backup comes back on
 //! a new one. Database and restic are Debian's. Then a volume follows its pod from a machine that runs, and from a dead one.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use qb_tests::fleet::Packages;
 use qb_tests::lab::{Host, Kind, Lab};
 

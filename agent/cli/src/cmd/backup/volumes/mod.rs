@@ -19,7 +19,7 @@ use crate::error::CliError;
 use crate::text::typed_command;
 
 pub(in crate::cmd) use list::await_requested;
-pub use moving::MoveArgs;
+pub(crate) use moving::MoveArgs;
 pub(in crate::cmd) use moving::detach_and_move;
 
 /// The verbs of `qb backup volumes`.
