@@ -851,6 +851,27 @@ export interface components {
             /** @description The parts of an order that names their root, as JSON text. They may be left out if the relay has them already. */
             parts?: string | null;
         };
+        /** @description Adds archived entries to a log that was restored without them. */
+        FleetArchive: {
+            /**
+             * @description The envelopes of consecutive entries that end just before `complete_from` of the last response, as JSON text. Others
+             *     are ignored. Send none to learn that number.
+             */
+            entries: string[];
+        };
+        /** @description How much a relay has of a fleet log. */
+        FleetArchiveView: {
+            /**
+             * Format: int64
+             * @description The sequence number from which it has every entry; 0 if it has the whole log.
+             */
+            complete_from: number;
+            /**
+             * Format: int32
+             * @description Version of this document: 1.
+             */
+            v: number;
+        };
         /** @description A bundle of a fleet. */
         FleetBundleView: {
             /** @description The digest of its manifest, as the uploader named it. */
@@ -3053,6 +3074,8 @@ export type FailureView = components['schemas']['FailureView'];
 export type FencedView = components['schemas']['FencedView'];
 export type Finding = components['schemas']['Finding'];
 export type FleetAppend = components['schemas']['FleetAppend'];
+export type FleetArchive = components['schemas']['FleetArchive'];
+export type FleetArchiveView = components['schemas']['FleetArchiveView'];
 export type FleetBundleView = components['schemas']['FleetBundleView'];
 export type FleetCharters = components['schemas']['FleetCharters'];
 export type FleetCheckpoint = components['schemas']['FleetCheckpoint'];
