@@ -30,7 +30,7 @@
 //! | `updates/` | updates of the system: reads what apt, dnf and zypper print, and judges what is left |
 //! | `catalogue.rs` | releases of Kubernetes, what belongs to each, and where its files are |
 //! | `bundle.rs` | the bundle format: manifest, assembly, verification |
-//! | `yaml.rs` | the reader of the YAML that people and charts write |
+//! | `yaml.rs` | the reader of the YAML that people, charts and kubeadm write |
 //! | `hash.rs` | SHA-256 for large files |
 //! | `agent.rs` | bundles of the agent itself: its two programs, the oldest versions that may be installed |
 //! | `content.rs` | what the rehearsal's bundle holds |

@@ -1,4 +1,4 @@
-//! The one reader of the YAML that people and charts write, with one set of limits. As Kubernetes, Helm and k3s, it reads
+//! The one reader of the YAML that people, charts and kubeadm write, with one set of limits. As Kubernetes, Helm and k3s, it reads
 //! YAML 1.1: `0400` is a number to the base 8, `yes` is true, and `<<` merges.
 
 use std::collections::BTreeSet;
@@ -90,6 +90,34 @@ pub fn documents<T: DeserializeOwned>(text: &str, dialect: Dialect) -> Result<Ve
     }
 }
 
+/// The only document of a file that kubeadm, the kubelet or the API server reads; null if it has none.
+///
+/// # Errors
+/// It is not YAML, has several documents, or is beyond the limits. The text may quote a value.
+pub(crate) fn single(text: &str) -> Result<Value, String> {
+    let mut all: Vec<Value> = documents(text, Dialect::Kubernetes).map_err(|e| located(&e))?;
+    if all.len() > 1 {
+        return Err("it has more than one YAML document".to_owned());
+    }
+    Ok(all.pop().unwrap_or_default())
+}
+
+/// The text of such a file. The library writes YAML 1.2, and so drops the quotes of `"on"` or `"1_000"`, which Kubernetes
+/// needs. A document that would not be read back the same is therefore written as JSON.
+///
+/// # Errors
+/// The library cannot write it.
+pub(crate) fn to_text(document: &Value) -> Result<String, String> {
+    let text = serde_yaml_ng::to_string(document).map_err(|e| e.to_string())?;
+    let is_faithful = single(&text).is_ok_and(|read| read == *document);
+    Ok(if is_faithful { text } else { to_lines([document]).join("\n") + "\n" })
+}
+
+/// The cause of an error, with its line. It may quote a value.
+pub(crate) fn located(error: &Error) -> String {
+    format!("line {}: {}", line(error), describe(error))
+}
+
 /// The line of an error, from 1.
 pub fn line(error: &Error) -> usize {
     error.location().map_or(1, |at| usize::try_from(at.line()).unwrap_or(usize::MAX).max(1))
@@ -154,6 +182,31 @@ mod tests {
         let aliases = format!("[&a {}{}]", "x".repeat(300_000), ", *a".repeat(20_000));
         assert!(excess(&read(&aliases).unwrap_err()).is_some());
         assert!(read(&format!("a: {}{}", "[".repeat(100_000), "]".repeat(100_000))).is_err());
+    }
+
+    #[test]
+    fn a_file_of_a_node_has_at_most_one_document() {
+        assert_eq!(single("# nothing\n"), Ok(Value::Null));
+        assert_eq!(single("---\na: 1\n---\n"), Ok(json!({"a": 1})));
+        assert!(single("a: 1\n---\nb: 2\n").is_err());
+    }
+
+    #[test]
+    fn a_written_file_keeps_the_types_of_its_values() {
+        assert_eq!(to_text(&json!({"a": ["b", 1]})).unwrap(), "a:\n- b\n- 1\n");
+        for text in ["on", "NO", "y", "0644", "1_000", "12e4567", "a: no\nb: no\n"] {
+            let document = json!({"env": [{"value": text}]});
+            assert_eq!(single(&to_text(&document).unwrap()), Ok(document));
+        }
+    }
+
+    #[test]
+    fn the_kubelets_file_is_read_as_the_kubelet_reads_it_and_within_the_limits() {
+        use crate::groups::files::parse;
+        let read = parse("failSwapOn: no\nmaxPods: 1\nmaxPods: 0200\n").unwrap();
+        assert_eq!(Value::Object(read), json!({"failSwapOn": false, "maxPods": 128}));
+        let aliases = format!("a: [&a {}{}]", "x".repeat(300_000), ", *a".repeat(20_000));
+        assert!(parse(&aliases).unwrap_err().contains("too large"));
     }
 
     #[test]

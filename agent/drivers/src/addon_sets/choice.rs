@@ -48,6 +48,7 @@ impl Choice {
                 let choice: Self = if cfg!(target_arch = "wasm32") {
                     flat::read(rest).ok_or("it is not in the usual layout")?
                 } else {
+                    // Not `crate::yaml`: every release, and `flat`, must read the same from these few signed lines.
                     serde_yaml_ng::from_str(&rest.join("\n")).map_err(|e| e.to_string())?
                 };
                 match secrets.is_some() && choice.application.is_none() {

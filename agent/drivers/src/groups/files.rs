@@ -10,6 +10,7 @@ use serde_json::{Map, Value, json};
 use super::Settings;
 use super::table::{RUNTIME, field_value, flag, place};
 use crate::options::Published;
+use crate::yaml::{self, Dialect};
 
 /// The program of NVIDIA's container toolkit.
 pub const NVIDIA_PROGRAM: &str = "/usr/bin/nvidia-container-runtime";
@@ -90,7 +91,7 @@ impl Record {
         }
         let text = match config == old {
             true => text.to_owned(),
-            false => serde_yaml_ng::to_string(&config).map_err(|e| e.to_string())?,
+            false => yaml::to_text(&Value::Object(config))?,
         };
         returned.managed.retain(|name| self.before.contains_key(name) && !wanted.contains_key(name));
         Ok(returned.kubelet(&text)?.unwrap_or(text))
@@ -110,7 +111,11 @@ pub fn options_besides(options: &Published, is_overridden: impl Fn(&str) -> bool
 /// # Errors
 /// It is not a YAML mapping.
 pub fn parse(text: &str) -> Result<Map<String, Value>, String> {
-    serde_yaml_ng::from_str(text.trim_start_matches('\u{feff}')).map_err(|e| e.to_string())
+    match yaml::single(text)? {
+        Value::Object(config) => Ok(config),
+        Value::Null => Ok(Map::new()),
+        _ => Err("it is not a YAML mapping".to_owned()),
+    }
 }
 
 /// The value of a setting in the kubelet's configuration; none for a setting of the runtime.
@@ -187,8 +192,9 @@ pub fn mismatch(settings: &Settings, running: &Value) -> Option<String> {
 pub fn with_joining_taint(config: &str) -> Result<String, String> {
     let (mut text, mut is_set) = (String::new(), false);
     let taint = format!("{JOINING_TAINT}:NoSchedule");
-    for document in serde_yaml_ng::Deserializer::from_str(config) {
-        let mut document = Value::deserialize(document).map_err(|e| e.to_string())?;
+    for mut document in
+        yaml::documents::<Value>(config, Dialect::Kubernetes).map_err(|e| yaml::located(&e))?
+    {
         match document.pointer_mut("/nodeRegistration/kubeletExtraArgs") {
             Some(Value::Array(all)) => {
                 all.retain(|argument| argument["name"] != TAINTS_FLAG);

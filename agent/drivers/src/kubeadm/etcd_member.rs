@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::files::ETCD_TIMING;
+use crate::yaml::{self, Dialect};
 
 /// What is read of kubeadm's `JoinConfiguration`.
 #[derive(Deserialize)]
@@ -17,11 +18,11 @@ struct Join {
     control_plane: ControlPlane,
 }
 
-/// What that has in common with `InitConfiguration`.
+/// What that has in common with `InitConfiguration`. The documents that follow them have none of it.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct InitOrJoin {
-    node_registration: Registration,
+    node_registration: Option<Registration>,
 }
 
 #[derive(Deserialize)]
@@ -47,7 +48,8 @@ struct Endpoint {
 /// # Errors
 /// `config` is not the join configuration of a control plane node.
 pub fn patch_for_3_5(config: &str, image: &str, members: &[(String, String)]) -> Result<String, String> {
-    let join: Join = serde_yaml_ng::from_str(config).map_err(|e| e.to_string())?;
+    let all = yaml::documents::<Join>(config, Dialect::Kubernetes).map_err(|e| yaml::located(&e))?;
+    let join = all.into_iter().next().ok_or("it is empty")?;
     let (name, address) = (join.node_registration.name, join.control_plane.endpoint.advertise_address);
     let (client, peer) = (format!("https://{address}:2379"), format!("https://{address}:2380"));
     let others = members.iter().filter(|(_, url)| *url != peer).map(|(name, url)| format!("{name}={url}"));
@@ -82,7 +84,7 @@ pub fn patch_for_3_5(config: &str, image: &str, members: &[(String, String)]) ->
 
 /// The name of the member that etcd's manifest starts; none if it is not kubeadm's.
 pub fn member_name(manifest: &str) -> Option<String> {
-    let pod: serde_json::Value = serde_yaml_ng::from_str(manifest).ok()?;
+    let pod = yaml::single(manifest).ok()?;
     let words = pod["spec"]["containers"][0]["command"].as_array()?;
     words.iter().rev().find_map(|word| word.as_str()?.strip_prefix("--name=")).map(str::to_owned)
 }
@@ -99,7 +101,7 @@ pub fn rejoining(
     others: &[(String, String)],
     token: &str,
 ) -> Result<String, String> {
-    let mut pod: serde_json::Value = serde_yaml_ng::from_str(manifest).map_err(|e| e.to_string())?;
+    let mut pod = yaml::single(manifest)?;
     let mut volumes = pod["spec"]["volumes"].as_array().into_iter().flatten();
     let is_mounted = volumes.any(|volume| volume["hostPath"]["path"] == "/var/lib/etcd");
     let command = pod.pointer_mut("/spec/containers/0/command").ok_or("it has no command")?;
@@ -120,13 +122,13 @@ pub fn rejoining(
         format!("--initial-cluster-token={token}"),
     ]);
     *command = json!(words);
-    serde_yaml_ng::to_string(&pod).map_err(|e| e.to_string())
+    yaml::to_text(&pod)
 }
 
 /// The name of the node in `config`, the configuration of `kubeadm init` or `join`; none if its first document names none.
 pub fn node_name(config: &str) -> Option<String> {
-    let first = serde_yaml_ng::Deserializer::from_str(config).next()?;
-    InitOrJoin::deserialize(first).ok().map(|config| config.node_registration.name)
+    let all = yaml::documents::<InitOrJoin>(config, Dialect::Kubernetes).ok()?;
+    Some(all.into_iter().next()?.node_registration?.name)
 }
 
 #[cfg(test)]

@@ -5,7 +5,6 @@ use std::net::Ipv4Addr;
 
 use qb_model::ids::Endpoint;
 use qb_model::settings::{ENDPOINT_PORT, Settings};
-use serde_yaml_ng::Value;
 
 use super::Options;
 
@@ -108,11 +107,11 @@ impl NameChange {
     /// It is not YAML, or not in the block style that kubeadm writes.
     pub fn configuration(&self, text: &str) -> Result<Option<String>, String> {
         let read = |text: &str| {
-            let mut all: Value = serde_yaml_ng::from_str(text).map_err(|e| e.to_string())?;
-            let server = all.as_mapping_mut().ok_or("it is not a YAML mapping")?.remove("apiServer");
-            let mut server = server.and_then(|server| server.as_mapping().cloned()).unwrap_or_default();
+            let mut all = crate::yaml::single(text)?;
+            let server = all.as_object_mut().ok_or("it is not a YAML mapping")?.remove("apiServer");
+            let mut server = server.and_then(|server| server.as_object().cloned()).unwrap_or_default();
             let names = server.remove("certSANs").filter(|names| !names.is_null());
-            let names = names.map(serde_yaml_ng::from_value::<Vec<String>>).transpose();
+            let names = names.map(serde_json::from_value::<Vec<String>>).transpose();
             Ok::<_, String>((names.map_err(|e| format!("certSANs: {e}"))?.unwrap_or_default(), server, all))
         };
         let (names, server, rest) = read(text)?;

@@ -46,7 +46,7 @@ impl Inherited {
     /// Reads an `EncryptionConfiguration`, in YAML or JSON.
     pub fn parse(text: &str) -> Self {
         // The parser's error could quote a key.
-        let file: Value = serde_yaml_ng::from_str(text.trim_start_matches('\u{feff}')).unwrap_or_default();
+        let file = crate::yaml::single(text).unwrap_or_default();
         let resources = list(&file["resources"]);
         let providers = || resources.iter().flat_map(|entry| list(&entry["providers"]));
         let why = if providers().next().is_none() {

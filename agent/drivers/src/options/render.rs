@@ -317,10 +317,10 @@ pub(super) fn edit(
     text: &str,
     change: impl FnOnce(&mut Value) -> Result<(), String>,
 ) -> Result<Option<String>, String> {
-    let before: Value = serde_yaml_ng::from_str(text).map_err(|e| e.to_string())?;
+    let before = crate::yaml::single(text)?;
     let mut after = before.clone();
     change(&mut after)?;
-    (after != before).then(|| serde_yaml_ng::to_string(&after).map_err(|e| e.to_string())).transpose()
+    (after != before).then(|| crate::yaml::to_text(&after)).transpose()
 }
 
 /// Who did what, without the objects themselves: those hold Secrets. Probes, leases and events are left out.

@@ -59,7 +59,7 @@ fn labels(pod: &mut Value) -> Option<&mut serde_json::Map<String, Value>> {
 /// Where the API server with this manifest listens until it ends. None if it must not be killed early: an administrator has
 /// chosen how long it may take to end, or the manifest is not kubeadm's.
 pub fn address_to_watch(manifest: &str) -> Option<SocketAddr> {
-    let pod: Value = serde_yaml_ng::from_str(manifest).ok().filter(|_| !has_own_grace_period(manifest))?;
+    let pod = crate::yaml::single(manifest).ok().filter(|_| !has_own_grace_period(manifest))?;
     pod["metadata"]["annotations"][ENDPOINT].as_str()?.parse().ok()
 }
 

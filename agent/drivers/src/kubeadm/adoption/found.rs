@@ -143,7 +143,7 @@ fn text(value: &Value) -> String {
 }
 
 fn yaml(text: &str) -> Value {
-    serde_yaml_ng::from_str(text.trim_start_matches('\u{feff}')).unwrap_or_default()
+    crate::yaml::single(text).unwrap_or_default()
 }
 
 /// The last value of a flag, written as `--name=value` or as two words.

@@ -10,6 +10,7 @@ use crate::groups::Settings;
 use crate::groups::files::parse;
 use crate::options::Published;
 use crate::options::render::COMPONENTS;
+use crate::yaml;
 
 /// The name of the role by which `network.sh` lists Nodes. Its binding is written last, and shows that all is done.
 pub const ROLE: &str = "kubernetes-network";
@@ -40,13 +41,12 @@ pub fn role() -> Value {
 /// # Errors
 /// The text is not such a configuration.
 pub fn cluster_configuration(text: &str, options: &Published) -> Result<String, String> {
-    let mut config: Value = serde_yaml_ng::from_str(text).map_err(|e| e.to_string())?;
+    let mut config = yaml::single(text)?;
     let version = config["apiVersion"].as_str().ok_or("it has no apiVersion")?;
     let is_map = version.ends_with("v1beta2") || version.ends_with("v1beta3");
     for (component, name) in COMPONENTS.into_iter().zip(SECTIONS) {
         let pod = options.manifest(component, EMPTY_POD)?;
-        let pod: Value =
-            serde_yaml_ng::from_str(pod.as_deref().unwrap_or(EMPTY_POD)).map_err(|e| e.to_string())?;
+        let pod = yaml::single(pod.as_deref().unwrap_or(EMPTY_POD))?;
         let section = &mut config[name];
         if !section.is_object() {
             *section = json!({});
@@ -111,7 +111,7 @@ mod tests {
             Published { read_keys: 2, write_key: 2, ..Published::default().next(&options.into(), true) };
         let once = cluster_configuration(text, &options).unwrap();
         assert_eq!(cluster_configuration(&once, &options).unwrap(), once);
-        serde_yaml_ng::from_str(&once).unwrap()
+        yaml::single(&once).unwrap()
     }
 
     #[test]

@@ -57,7 +57,7 @@ pub struct ManualEdits {
 }
 
 fn parse(text: &str) -> Result<Value, String> {
-    let value: Value = serde_yaml_ng::from_str(text).map_err(|e| e.to_string())?;
+    let value = crate::yaml::single(text)?;
     if value.is_object() { Ok(value) } else { Err("it is not a YAML mapping".to_owned()) }
 }
 
@@ -251,7 +251,7 @@ pub fn kubelet(base: Option<&str>, live: &str, new: &str) -> Result<Option<(Stri
     if merge.names.is_empty() {
         return Ok(None);
     }
-    Ok(Some((serde_yaml_ng::to_string(&new).map_err(|e| e.to_string())?, merge.names)))
+    Ok(Some((crate::yaml::to_text(&new)?, merge.names)))
 }
 
 /// The fields that kubeadm writes although nobody has set them.
