@@ -89,6 +89,8 @@ fn before_the_fire(first: &Host, worker: &Host) -> Result<()> {
     )?;
     let plan = "qb cluster detach main h2 --plan | grep 'default/db; they have no backup'";
     until(first, "a plan names the volume without a backup", plan)?;
+    let health = "qb cluster health main | grep -A1 'pvc default/db  no backup' | grep 'qb backup volumes enable main'";
+    until(first, "health names it, too", health)?;
     let back_up = r#"cd /root
         qb backup volumes enable main --yes
         sql 'select max(n) from rows' >before; date +%s%3N >since

@@ -2,12 +2,15 @@
 
 use qb_cli::cmd::cluster::detach::ends_control_plane;
 use qb_cli::cmd::cluster::health::{self, State, assess};
+use qb_cli::cmd::cluster::health_volumes::without_backup;
 use qb_cli::cmd::cluster::show::page;
 use qb_cli::out::paint::Paint;
 use qb_cli::text::Clock;
 use qb_model::action::NodeRole;
 use qb_model::waiting::WaitingOn;
-use qb_portal::view::{AlertView, ClusterState, ClusterView, KubernetesView, TroubleView};
+use qb_portal::view::{
+    AlertView, ClusterState, ClusterView, KubernetesView, LossesView, TroubleView, VolumeBackupsView,
+};
 
 use crate::made::{NOW, ago};
 use crate::texts::attached;
@@ -217,4 +220,38 @@ fn a_cluster_is_said_to_survive_a_loss_only_if_that_was_checked_and_nothing_is_d
         text.ends_with("ago.\nIf h1 is lost:\n  pod shop/cart fits on no other node\n  and 2 more\n"),
         "{text}"
     );
+}
+
+#[test]
+fn local_claims_without_a_backup_are_named_and_the_cluster_stays_healthy() {
+    let effects = ["pvc a/failed", "pvc a/new", "pvc a/safe", "deployment a/till"]
+        .map(|about| serde_json::json!({"kind": "local-volume", "about": about, "text": "is lost"}));
+    let losses = serde_json::json!({"more": 0, "nodes": [{"node": "h1", "more": 0, "effects": effects}]});
+    let losses: LossesView = serde_json::from_value(losses).unwrap();
+    let told = |backups: Option<&VolumeBackupsView>| {
+        let mut health = assess(&well(), &[], &[]);
+        health.without_backup = without_backup(&well(), &losses, backups);
+        let clock = Clock { now: NOW, zone: jiff::tz::TimeZone::UTC, is_exact: false };
+        let text = health::page(&health, &clock, &Paint::PLAIN);
+        assert!(text.contains("prod is healthy."), "{text}");
+        text
+    };
+    let off = told(Some(&VolumeBackupsView::default()));
+    assert!(off.contains("pvc a/failed, a/new, a/safe  no backup, since"), "{off}");
+    assert!(off.ends_with("\n  qb backup volumes enable prod\n"), "{off}");
+
+    let on = r#"{"v": 1, "enabled": ["prod"], "repositories": [], "unknown": [], "nodes": [
+        {"host": "h1", "cluster": "prod", "volumes": [
+            {"claim": "a/failed", "copies": [], "problem": "the disk is full"},
+            {"claim": "a/safe", "copies": [{"place": "target nas", "taken": 1}], "problem": null}]}]}"#;
+    let mut backups: VolumeBackupsView = serde_json::from_str(on).unwrap();
+    let on = told(Some(&backups));
+    assert!(on.contains("pvc a/failed  no backup: the disk is full\n"), "{on}");
+    assert!(on.contains("pvc a/new  no backup: newer") && !on.contains("a/safe"), "{on}");
+
+    backups.nodes[0].volumes.clear();
+    backups.nodes[0].problems.push("the node cannot be asked".to_owned());
+    for unknown in [told(Some(&backups)), told(None)] {
+        assert!(unknown.contains("a/safe  no known backup") && !unknown.contains("enable"), "{unknown}");
+    }
 }

@@ -7,6 +7,7 @@ use qb_model::{Millis, Name};
 use qb_portal::view::{AlertView, ClusterState, ClusterView, KubernetesView, LossesView, MemberView};
 use serde::Serialize;
 
+use super::health_volumes::{LastAnswer, WithoutBackup};
 use crate::context::session::Session;
 use crate::error::{CliError, Exit};
 use crate::follow::watch::{Listing, print_or_watch};
@@ -104,6 +105,8 @@ pub struct Health {
     pub survives_one_loss: Option<bool>,
     /// What the loss of each machine would take down; none if that is not known.
     pub losses: Option<LossesView>,
+    /// The claims among `losses` that have no known backup. [`assess`] leaves it empty, since that takes another request.
+    pub without_backup: Vec<WithoutBackup>,
 }
 
 /// Nodes and pods.
@@ -227,7 +230,19 @@ pub fn assess(cluster: &ClusterView, site: &[WaitingOn], alerts: &[AlertView]) -
     let survives_one_loss =
         losses.as_ref().map(|losses| losses.nodes.is_empty()).filter(|survives| !survives || is_whole);
     let (cluster, old) = (cluster.name.clone(), stale.is_some());
-    Health { v: 1, cluster, state, text, old, kubernetes: counts, problems, more, survives_one_loss, losses }
+    Health {
+        v: 1,
+        cluster,
+        state,
+        text,
+        old,
+        kubernetes: counts,
+        problems,
+        more,
+        survives_one_loss,
+        losses,
+        without_backup: Vec::new(),
+    }
 }
 
 /// What depends on each machine, as lines.
@@ -289,16 +304,24 @@ pub fn page(health: &Health, clock: &Clock, paint: &Paint) -> String {
         out.push_str("It survives the loss of any one machine.\n");
     }
     out.extend(health.losses.as_ref().map(loss_lines));
+    for WithoutBackup { claims, text, remedy } in &health.without_backup {
+        let (mark, claims) =
+            (paint.marked(Tone::You), Vec::from_iter(claims.iter().map(|claim| clean(claim))));
+        out.push_str(&format!("{mark} pvc {}  {}\n  {remedy}\n", claims.join(", "), clean(text)));
+    }
     out
 }
 
 pub(super) async fn health(session: &mut Session<'_>, name: &Name) -> Result<(), CliError> {
     let ctx = session.ctx;
-    let last = std::cell::Cell::new(State::Unknown);
+    let (last, backups) = (std::cell::Cell::new(State::Unknown), LastAnswer::default());
     print_or_watch(session, false, async |session| {
         let cluster = session.api.cluster(name).await?;
         let (site, alerts) = (session.api.site().await?, session.api.alerts().await?);
-        let health = assess(&cluster, &site.waiting_on, &alerts);
+        let mut health = assess(&cluster, &site.waiting_on, &alerts);
+        if let Some(losses) = &health.losses {
+            health.without_backup = backups.judge(session, &cluster, losses).await;
+        }
         last.set(health.state);
         let text = page(&health, &ctx.out.clock(), &ctx.out.paint);
         let lines = vec![format!("{} {}", health.cluster, clean(&health.text))];

@@ -11,6 +11,7 @@ pub mod follow;
 pub(super) mod grant;
 pub mod group;
 pub mod health;
+pub mod health_volumes;
 pub mod kubeconfig;
 pub mod label;
 pub mod list;

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use qb_drivers::kube::{HostPath, MIRROR, Pod};
+use qb_drivers::kube::{HostPath, MIRROR, Node, Pod};
 use qb_model::board::{LossEffect, Losses, NodeLoss};
 
 use super::Cluster;
@@ -86,7 +86,11 @@ impl Cluster {
             let mut nodes = self.nodes.iter().filter(|node| volume.spec.node_affinity.allows(node));
             let (only, claim) = (nodes.next()?, &volume.spec.claim_ref);
             let claim = format!("{}/{}", claim.namespace, claim.name);
-            nodes.next().is_none().then_some((claim, only.metadata.name.as_str()))
+            // A cluster's only node is also the only one that reaches a network share.
+            let is_share = self.nodes.len() == 1
+                && volume.spec.host_path.is_none()
+                && volume.spec.node_affinity.allows(&Node::default());
+            (nodes.next().is_none() && !is_share).then_some((claim, only.metadata.name.as_str()))
         });
         local.collect()
     }
@@ -135,14 +139,19 @@ impl Cluster {
     /// Calls `add` with a node and the fields of a [`LossEffect`], for the most harmful kinds first.
     fn find_effects(&self, mut add: impl FnMut(&str, &str, &str, &str)) {
         if let [only] = self.nodes.as_slice() {
-            return add(&only.metadata.name, CONTROL_PLANE, "the cluster", "has no other node");
-        }
-        for node in self.needed_for_majority() {
-            add(node, CONTROL_PLANE, "the control plane", "has no majority");
+            add(&only.metadata.name, CONTROL_PLANE, "the cluster", "has no other node");
+        } else {
+            for node in self.needed_for_majority() {
+                add(node, CONTROL_PLANE, "the control plane", "has no majority");
+            }
         }
         let local = self.local_volumes();
         for (claim, node) in &local {
             add(node, "local-volume", &format!("pvc {claim}"), "has its volume on no other node");
+        }
+        // Of a single node only the claims are named, from which health and plans tell what has no backup.
+        if self.nodes.len() == 1 {
+            return;
         }
         for (node, workload, path) in self.host_paths(&local) {
             add(node, "local-volume", &workload, &format!("loses its data in the hostPath {path}"));

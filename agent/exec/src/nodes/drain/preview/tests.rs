@@ -320,6 +320,15 @@ fn a_loss_takes_down_sole_replicas_local_volumes_and_pods_without_room() {
 }
 
 #[test]
+fn the_loss_of_the_only_node_names_its_claims() {
+    let claim = json!({"volumes": [{"persistentVolumeClaim": {"claimName": "data"}}]});
+    assert_eq!(
+        effects(&nodes(["a", "b"])[..1], &[pod("a", "a", claim)]),
+        ["a control-plane the cluster", "a local-volume pvc shop/data"]
+    );
+}
+
+#[test]
 fn a_loss_stops_a_control_plane_that_has_no_healthy_member_to_spare() {
     let mut three = nodes(["a", "b", "c"]);
     for node in &mut three {
