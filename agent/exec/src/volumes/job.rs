@@ -136,6 +136,8 @@ pub struct Report {
     pub lines: Vec<String>,
     /// What failed, apart from the backup of one volume.
     pub problems: Vec<String>,
+    /// Each restored claim, with the time at which the backup that was read began.
+    pub restored_as_of: Vec<(String, Millis)>,
 }
 
 /// A verified restore.

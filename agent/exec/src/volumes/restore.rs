@@ -109,6 +109,7 @@ pub(super) async fn run(host: &Host, job: &RestoreJob, places: &Places) -> Resul
                     report.lines.push(format!("The data of {name} as of {taken} was read from {place}."));
                     report.lines.extend(lack(&job.order, snapshot, &all));
                     report.restored.push(snapshot.claim.clone());
+                    report.restored_as_of.push((name.clone(), snapshot.taken));
                     break;
                 }
                 Err(why) => errors.push(format!("cannot restore {name}: {why}")),

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use qb_exec::{Places, RestoredClaim, VolumeWork};
-use qb_model::NodeId;
 use qb_model::action::{Holder, VolumeRestore};
 use qb_model::assignment::Citation;
 use qb_model::limits::HOUR_MS;
-use qb_portal::view::VolumeRestoreView;
-use qb_targets::restic::Server;
+use qb_model::{Millis, NodeId};
+use qb_portal::view::{NodeVolumesView, VolumeRestoreView};
+use qb_targets::restic::{RepositoryName, Server};
 use serde::{Deserialize, Serialize};
 
 use super::{Volumes, explain};
@@ -33,7 +33,33 @@ pub enum ClaimStep {
     RestartPods,
 }
 
+/// Why claims must not switch to what was `restored`; none if they may. `writer` is the report of the node that writes the
+/// repository. A backup with a problem does not count, since it may lack files, and a restore then prefers an older one.
+fn outdated(writer: &NodeVolumesView, restored: &[(String, Millis)]) -> Option<String> {
+    restored.iter().find_map(|(claim, taken)| {
+        let volume = writer.volumes.iter().find(|it| it.claim == *claim && it.problem.is_none())?;
+        let newer = volume.copies.iter().filter(|copy| copy.taken > *taken).max_by_key(|copy| copy.taken)?;
+        Some(format!(
+            "no claim was changed, since a newer backup of {claim} at {} was not found: check that place and --from, \
+             or accept older data with `qb backup volumes restore --at TIME`",
+            newer.place
+        ))
+    })
+}
+
 impl Volumes {
+    /// Among `views`, that of the node whose repository an order names, if claims are to switch to its newest backups.
+    fn writer<'a>(&self, order: &VolumeRestore, views: &'a [NodeVolumesView]) -> Option<&'a NodeVolumesView> {
+        if !order.replace || order.until_ms.is_some() {
+            return None;
+        }
+        let (name, state) = (RepositoryName::parse(&order.repository)?, self.node.site());
+        let site = (state.name(), state.site());
+        let writer =
+            state.nodes().values().find(|it| it.present() && name.is_of(site, &order.cluster, it.node))?;
+        views.iter().find(|it| it.host == writer.host.as_str() && it.cluster == order.cluster.as_str())
+    }
+
     /// Whether this node has finished with the order.
     pub(super) fn has_ended(&self, cites: &Citation) -> bool {
         self.record
@@ -94,7 +120,7 @@ impl Volumes {
             (order.repository.clone(), Some(opened.to_string()))
         };
         let (mut all, mut repositories) = (Vec::new(), Vec::new());
-        let (_, places, mut unused) = self.survey().await;
+        let (views, places, mut unused) = self.survey().await;
         for place in places {
             match self.reach(&place, &name, |it| async move { it.exists().await }).await {
                 Ok((repository, true)) => {
@@ -130,6 +156,10 @@ impl Volumes {
             );
             // A database with one of its two volumes from the past would be damaged.
             return Err("no claim was created or changed, since some data could not be restored".to_owned());
+        }
+        // After the switch, a move would take the claim for done, and its newest writes would stay behind.
+        if let Some(why) = self.writer(order, &views).and_then(|it| outdated(it, &report.restored_as_of)) {
+            return Err(why);
         }
         for claim in &report.restored {
             match self.ask_to_bind(order, (*cites, claim.clone(), ClaimStep::Bind)).await {
@@ -207,5 +237,29 @@ impl Volumes {
             ClaimStep::RestartPods => VolumeWork::RestartPods(claim),
         };
         exec.volumes(request, work).await.map(|report| report.lines).map_err(|e| explain(&e))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use qb_portal::view::{VolumeCopyView, VolumeView};
+
+    use super::*;
+
+    #[test]
+    fn no_claim_switches_to_older_data_than_its_last_whole_backup() {
+        let copy = |place: &str, taken| VolumeCopyView { place: place.to_owned(), taken: Millis(taken) };
+        let volume = |claim: &str, problem: Option<&str>| VolumeView {
+            claim: claim.to_owned(),
+            copies: vec![copy("node h1", 1), copy("target nas", 2)],
+            problem: problem.map(str::to_owned),
+        };
+        let volumes = vec![volume("a/db", None), volume("a/part", Some("files vanished"))];
+        let writer = NodeVolumesView { volumes, ..NodeVolumesView::default() };
+        let why = |claim: &str, taken| outdated(&writer, &[(claim.to_owned(), Millis(taken))]);
+        assert!(why("a/db", 1).is_some_and(|text| text.contains("a/db at target nas")));
+        for (claim, taken) in [("a/db", 2), ("a/db", 3), ("a/part", 1), ("a/other", 1)] {
+            assert_eq!(why(claim, taken), None, "{claim} {taken}");
+        }
     }
 }

@@ -351,7 +351,7 @@ impl Move<'_> {
             session.print_accepted(&view, &clean(&format!("{} is restoring {claim}", self.new.name)));
             let as_of = restored_as_of(&await_restore(session, &self.new.name, view.digest).await?);
             match last.as_ref().and_then(|node| node.taken) {
-                // The lines have whole seconds.
+                // The new node refuses this if it can ask the old one. The lines have whole seconds.
                 Some(taken) if as_of.is_none_or(|time| time.plus(1_000) <= taken) => {
                     let text = format!(
                         "{claim} has moved, but not with its last backup. {} still has the newer data.",
