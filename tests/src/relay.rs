@@ -218,7 +218,8 @@ impl Relay {
     pub fn await_trust_logs(&self, entries: usize, limit: Duration) -> Result<()> {
         let flags = rusqlite::OpenFlags::SQLITE_OPEN_READ_ONLY;
         let database = rusqlite::Connection::open_with_flags(self.state.join("relay.sqlite"), flags)?;
-        let sql = "SELECT min(n) FROM (SELECT count(*) AS n FROM trust GROUP BY site)";
+        let sql = "SELECT min(n + coalesce(entries, 0))
+                   FROM (SELECT site, count(*) AS n FROM trust GROUP BY site) LEFT JOIN trust_places USING (site)";
         eventually(limit, "the relay has the trust logs of all sites", || {
             let shortest: u32 = database.query_row(sql, [], |row| row.get(0))?;
             ensure!(shortest as usize >= entries, "one has {shortest} of {entries} entries");

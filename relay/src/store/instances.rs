@@ -67,7 +67,7 @@ impl Store {
                 db.execute("UPDATE instances SET seen = now() WHERE id = ?1", values![instance])? == 0;
             if is_new {
                 db.execute(
-                    "INSERT INTO instances (id, address) VALUES (?1, ?2)",
+                    "INSERT INTO instances (id, address, reads_shared) VALUES (?1, ?2, 1)",
                     values![instance, address.to_string()],
                 )?;
             }

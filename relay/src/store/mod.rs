@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `sql` `sqlite` `postgres` | what both databases have in common, and each of them |
 //! | `hosts` `primary` | connections to PostgreSQL's hosts; which of them accepts writes |
-//! | `orgs` `sites` `outbox` `sessions` `channels` `signed_copies` `fleets` `reports` `bundles` | the queries |
+//! | `orgs` `sites` `trust` `outbox` `sessions` `channels` `signed_copies` `fleets` `reports` `bundles` | the queries |
 //! | `recent` | what is known of each outbox without a query |
 //! | `instances` | the queries that only PostgreSQL gets |
 //! | `transfer` | export and import |
@@ -28,6 +28,7 @@ mod sites;
 mod sql;
 pub(crate) mod sqlite;
 pub(crate) mod transfer;
+mod trust;
 
 use std::path::Path;
 use std::sync::Arc;

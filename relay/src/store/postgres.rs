@@ -377,6 +377,10 @@ impl Connection for Postgres {
         self.script("SELECT pg_advisory_xact_lock(29026)")
     }
 
+    fn has_older_instances(&mut self) -> Result<bool, StoreError> {
+        Ok(!self.query("SELECT 1 FROM instances WHERE reads_shared = 0", &[])?.is_empty())
+    }
+
     fn ping(&mut self) -> Result<(), StoreError> {
         let (primary, generation) = (Arc::clone(&self.primary), self.generation);
         self.call(async |client| primary.examine(client, generation).await).map(drop)

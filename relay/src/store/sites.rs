@@ -1,14 +1,14 @@
 //! Sites, and what is verified of them.
 
 use qb_link::RosterEntry;
-use qb_model::trust::{TrustEntry, has_head};
+use qb_model::trust::TrustEntry;
 use qb_model::{Digest, Millis, Name, PublicKey, SiteId};
 use qb_portal::view::OrgRole;
 
 use super::orgs::{self, put_org};
 use super::signed_copies::part;
-use super::sql::{Db, damaged, values};
-use super::{Store, StoreError};
+use super::sql::{Db, values};
+use super::{Store, StoreError, trust};
 
 /// Tells one stored state of a site from another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,9 +49,17 @@ pub(super) fn revise(db: &mut Db<'_>, site: SiteId) -> Result<bool, StoreError> 
     Ok(db.execute("UPDATE sites SET revision = revision + 1 WHERE id = ?1", values![site])? > 0)
 }
 
-/// The length of the trust log of the site `?1`.
-const TRUST_LENGTH: &str = "SELECT coalesce(max(seq) + 1, 0) FROM trust WHERE site = ?1";
-/// The number of the last entry of its roster.
+/// Deletes a site with all its rows, and the shared entries that only it had.
+pub(super) fn delete_site(db: &mut Db<'_>, site: SiteId) -> Result<(), StoreError> {
+    // Two removals at once would each leave the shared entries to the other's site.
+    db.exclusive()?;
+    revise(db, site)?;
+    let newest = trust::newest_shared(db, site)?;
+    db.execute("DELETE FROM sites WHERE id = ?1", values![site])?;
+    trust::release(db, newest)
+}
+
+/// The number of the last entry of the roster of the site `?1`.
 const ROSTER_LAST: &str = "SELECT coalesce(max(number), 0) FROM roster WHERE site = ?1";
 
 impl Store {
@@ -94,11 +102,13 @@ impl Store {
     /// Deletes a site with all that is stored of it, and notes its removal at the fleets that list it.
     pub(crate) async fn remove_site(&self, site: SiteId, fleets: Vec<Digest>) -> Result<(), StoreError> {
         let delete = move |db: &mut Db<'_>| {
+            // Before any row is locked, as in a registration.
+            db.exclusive()?;
             let note =
                 "INSERT INTO fleet_removals (fleet, site) SELECT fleets.id, sites.id FROM fleets, sites
                         WHERE fleets.id = ?1 AND sites.id = ?2 ON CONFLICT DO NOTHING";
             fleets.iter().try_for_each(|fleet| db.execute(note, values![*fleet, site]).map(drop))?;
-            db.execute("DELETE FROM sites WHERE id = ?1", values![site]).map(drop)
+            delete_site(db, site)
         };
         self.write_and_note(delete, move |recent, deleted| match deleted {
             Some(()) => recent.remove(site),
@@ -133,7 +143,7 @@ impl Store {
             )?;
             db.execute("UPDATE outbox SET org = ?2 WHERE site = ?1", values![site.id, &site.org])?;
             db.execute("DELETE FROM fleet_removals WHERE site = ?1", values![site.id])?;
-            put_trust(db, site.id, 0, &site.trust).map(|()| true)
+            trust::put(db, site.id, 0, &site.trust).map(|()| true)
         };
         self.write_and_note(register, move |recent, _| recent.forget_latest(id)).await
     }
@@ -146,7 +156,7 @@ impl Store {
         from: usize,
         log: Vec<TrustEntry>,
     ) -> Result<(), StoreError> {
-        self.write(move |db| put_trust(db, site, from, &log)).await
+        self.write(move |db| trust::put(db, site, from, &log)).await
     }
 
     /// Adds the entries of a roster that follow record `after`. Fails if the database has lost that one: nothing would
@@ -205,7 +215,8 @@ fn read_site(
 ) -> Result<Option<SiteRow>, StoreError> {
     // In this order, whatever is written meanwhile: the trust log covers the roster, and both cover the revision.
     let sql = format!(
-        "SELECT org, made_ms, revision, charter, ({TRUST_LENGTH}), ({ROSTER_LAST}) FROM sites WHERE id = ?1"
+        "SELECT org, made_ms, revision, charter, ({}), ({ROSTER_LAST}) FROM sites WHERE id = ?1",
+        trust::LENGTH
     );
     let Some(head) = db.first(&sql, values![id])? else { return Ok(None) };
     let is_behind = head.number(4)? < trust as u64 || head.number(5)? < roster;
@@ -213,24 +224,16 @@ fn read_site(
     let roster = db.all(sql, values![id, roster], |row| {
         Ok(RosterEntry { index: row.number(0)?, log_time: Millis(row.number(1)?), envelope: row.bytes(2)? })
     })?;
-    let mut log = read_trust(db, id, trust)?;
+    let mut log = trust::read(db, id, trust)?;
     // The newer entries may have replaced older ones, so they can be verified only as part of the whole.
     if trust > 0 && !log.is_empty() {
-        let whole = read_trust(db, id, 0)?;
+        let whole = trust::read(db, id, 0)?;
         if whole.iter().any(TrustEntry::is_placeholder) {
             log = whole;
         }
     }
     let revision = Revision { made: head.number(1)?, changes: head.number(2)? };
     Ok(Some(SiteRow { org: head.text(0)?, revision, charter: head.bytes(3)?, trust: log, roster, is_behind }))
-}
-
-/// The stored entries from number `from` of the history on. A placeholder has the number of the first entry that it stands for.
-fn read_trust(db: &mut Db<'_>, site: SiteId, from: usize) -> Result<Vec<TrustEntry>, StoreError> {
-    let sql = "SELECT entry FROM trust WHERE site = ?1 AND seq >= ?2 ORDER BY seq";
-    db.all(sql, values![site, from], |row| {
-        postcard::from_bytes(&row.bytes(0)?).map_err(|_| damaged(0, "entry of a trust log"))
-    })
 }
 
 fn read_views(db: &mut Db<'_>, site: SiteId, after: u64) -> Result<Vec<ViewRow>, StoreError> {
@@ -240,34 +243,4 @@ fn read_views(db: &mut Db<'_>, site: SiteId, after: u64) -> Result<Vec<ViewRow>,
     db.all(sql, values![site, after, part(0), part(u64::MAX)], |row| {
         Ok((row.text(0)?, row.bytes(1)?, row.number(2)?))
     })
-}
-
-fn put_trust(db: &mut Db<'_>, site: SiteId, from: usize, log: &[TrustEntry]) -> Result<(), StoreError> {
-    revise(db, site)?;
-    let other = || StoreError::Failed("it holds another trust log of this site".to_owned());
-    let mut from = (from as u64).min(db.count(TRUST_LENGTH, values![site])?);
-    if log.iter().any(TrustEntry::is_placeholder) {
-        // The site has dropped entries, so this log replaces the stored one, unless another instance has stored a newer one.
-        let stored = read_trust(db, site, 0)?;
-        let continues = |new: &[TrustEntry], old: &[TrustEntry]| {
-            old.last().is_none_or(|last| has_head(new, &last.head()))
-        };
-        if !continues(log, &stored) {
-            return if continues(&stored, log) { Ok(()) } else { Err(other()) };
-        }
-        db.execute("DELETE FROM trust WHERE site = ?1", values![site])?;
-        from = 0;
-    }
-    let numbers =
-        log.iter().scan(0, |next: &mut u64, entry| Some(std::mem::replace(next, *next + entry.span())));
-    for (at, entry) in numbers.zip(log).filter(|(at, _)| *at >= from) {
-        // Serializing into memory fails for no type of the model.
-        let bytes = postcard::to_stdvec(entry).unwrap_or_default();
-        let sql = "INSERT INTO trust (site, seq, entry) VALUES (?1, ?2, ?3)
-                   ON CONFLICT (site, seq) DO UPDATE SET entry = ?3 WHERE trust.entry = ?3";
-        if db.execute(sql, values![site, at, &bytes])? == 0 {
-            return Err(other());
-        }
-    }
-    Ok(())
 }

@@ -116,6 +116,11 @@ pub(super) trait Connection {
     /// Waits until no other transaction that called this is running. SQLite has one writer anyway.
     fn exclusive(&mut self) -> Result<(), StoreError>;
 
+    /// Whether an instance of release 0.3 or earlier is using the database. SQLite has no other instance.
+    fn has_older_instances(&mut self) -> Result<bool, StoreError> {
+        Ok(false)
+    }
+
     /// Checks that the database answers, and is not a read-only server.
     fn ping(&mut self) -> Result<(), StoreError> {
         self.query("SELECT 1", &[]).map(drop)

@@ -11,12 +11,13 @@ use super::sqlite::Sqlite;
 
 /// Tables and their columns, those first that others refer to. Sessions, bundles and what running instances hold are not
 /// copied.
-const TABLES: [(&str, &str); 5] = [
+const TABLES: [(&str, &str); 6] = [
     ("orgs", "name, made_ms"),
     ("org_keys", "org, key, from_file, role"),
     ("invitations", "hash, org, expires_ms, role"),
     ("metrics_tokens", "org, hash, key"),
     ("sso_clients", "org, client, since_ms"),
+    ("trust_shared", "id, previous, number, digest, envelope"),
 ];
 
 /// The same for tables that are copied fleet by fleet. The first column names the fleet.
@@ -32,9 +33,10 @@ const OF_FLEETS: [(&str, &str); 8] = [
 ];
 
 /// The same for tables that are copied site by site, to bound the memory. The first column names the site.
-const OF_SITES: [(&str, &str); 8] = [
+const OF_SITES: [(&str, &str); 9] = [
     ("sites", "id, org, charter, registration, made_ms"),
     ("trust", "site, seq, entry"),
+    ("trust_places", "site, newest, entries, next_seq, places"),
     ("roster", "site, number, log_time, envelope"),
     ("views", "site, part, json, at_ms"),
     (
