@@ -239,6 +239,16 @@ pub(super) async fn check_quota(
     Err(problem)
 }
 
+/// How many percent of `fleet_mib` a fleet uses, by its entries in force or by its archive, whichever is fuller. None while the
+/// database fails, so that fleets can still be listed.
+pub(super) async fn quota_used(relay: &Relay, fleet: &LiveFleet) -> Option<usize> {
+    let total = relay.store.fleet_bytes(fleet.id).await.ok()?;
+    let live = total.saturating_sub(relay.store.archived_bytes(fleet.id).await.ok()?);
+    let allowed = relay.settings().quota(&fleet.org).fleet_mib.saturating_mul(1 << 20);
+    let used = live.max(total / FLEET_ARCHIVE_FACTOR).saturating_mul(100).checked_div(allowed);
+    usize::try_from(used.unwrap_or(100)).ok()
+}
+
 /// Checks the quota and the parts of a verified entry, and returns what is stored.
 async fn prepare(
     relay: &Relay,

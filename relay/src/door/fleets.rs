@@ -46,11 +46,13 @@ impl Fleets for RelayDoor {
     }
 
     async fn list_fleets(&self, by: PublicKey) -> Answer<Vec<FleetView>> {
-        let views =
-            self.relay.fleets.matching(|fleet| fleet.knows(&by)).into_iter().map(|fleet| fleet.view());
-        Ok(views
-            .map(|view| FleetView { sites_left: Some(register::room(&self.relay, &view.org)), ..view })
-            .collect())
+        let (fleets, mut views) = (self.relay.fleets.matching(|fleet| fleet.knows(&by)), Vec::new());
+        for fleet in fleets {
+            let quota_used = fleet_entries::quota_used(&self.relay, &fleet).await;
+            let sites_left = Some(register::room(&self.relay, &fleet.org));
+            views.push(FleetView { sites_left, quota_used, ..fleet.view() });
+        }
+        Ok(views)
     }
 
     async fn fleet_log(&self, fleet: Digest, from: u64) -> Answer<FleetLogView> {

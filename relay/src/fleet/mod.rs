@@ -106,6 +106,7 @@ impl LiveFleet {
             org: self.org.clone(),
             length,
             sites_left: None,
+            quota_used: None,
         }
     }
 

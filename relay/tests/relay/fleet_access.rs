@@ -231,8 +231,10 @@ async fn a_full_log_takes_a_removal_and_the_operator_removes_a_fleet() {
     let (entry, parts, _) = fleet.rollout(&lyon, &nice);
     assert_eq!(fleet.send(&entry, Some(&parts)).await.code(), "busy");
     fleet.append(remove_sam()).await;
+    assert_eq!(fleet.mira.get("/v1/fleets").await.json()[0]["quota_used"], 100);
     relay.configure("[quota]\nfleet_mib = 1");
     relay.ok("reload").await;
+    assert_eq!(fleet.mira.get("/v1/fleets").await.json()[0]["quota_used"], 0);
     let (entry, parts, _) = fleet.rollout(&lyon, &nice);
     fleet.append_signed(&entry, Some(&parts)).await;
 

@@ -108,6 +108,9 @@ pub struct FleetView {
     /// How many more sites its org may register. Only in the list of fleets, from release 0.4 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sites_left: Option<usize>,
+    /// How many percent of its quota `fleet_mib` it uses. Only in the list of fleets, from release 0.4 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota_used: Option<usize>,
 }
 
 /// A page of a fleet log.

@@ -198,6 +198,7 @@ const MAY_BE_MISSING: &[&str] = &[
     "ClusterView.registries",
     "ClusterView.rotation",
     "DownloadView.manifest_signature",
+    "FleetView.quota_used",
     "FleetView.sites_left",
     "GrantView.group",
     "HealingView.replaces_etcd",

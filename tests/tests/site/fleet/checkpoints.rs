@@ -112,6 +112,8 @@ fn a_new_computer_reads_what_is_in_force_and_the_rest_is_archived() {
 fn a_log_of_twice_the_quota_is_rebuilt_and_moved_from_new_computers() {
     const QUOTA: &str = "[quota]\nfleet_mib = 2\n";
     Fleet::test(157, |fleet| {
+        fleet.relay.restart_with_settings("[quota]\nfleet_mib = 0\n")?;
+        fleet.shell("fails 0 'raise fleet_mib' qb fleet status")?;
         fleet.relay.restart_with_settings(QUOTA)?;
         with_dark_site(fleet)?;
         fleet.deploy_padded(".", 0..720, 40)?;

@@ -1034,6 +1034,8 @@ export interface components {
             name: string;
             /** @description Its org. */
             org: string;
+            /** @description How many percent of its quota `fleet_mib` it uses. Only in the list of fleets, from release 0.4 on. */
+            quota_used?: number | null;
             /** @description How many more sites its org may register. Only in the list of fleets, from release 0.4 on. */
             sites_left?: number | null;
             /**

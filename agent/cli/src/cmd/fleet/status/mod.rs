@@ -6,6 +6,8 @@ mod tables;
 use qb_model::fleet::selector::Selector;
 use qb_model::fleet::summary::{Health, LogFacts, Now, SiteInput, SiteSummary, Summary};
 use qb_model::{Digest, Name};
+use qb_portal::paths;
+use qb_portal::view::FleetView;
 
 use super::sign::{labels, member_report};
 use crate::args::Format;
@@ -17,6 +19,8 @@ use crate::out::filter::{RowFilter, hidden_rows};
 
 /// From how many percent of the room for changes of people the status warns.
 const PEOPLE_ROOM_WARNING: u64 = 40;
+/// From how many percent of the relay's quota `fleet_mib` it warns.
+const QUOTA_WARNING: usize = 80;
 
 /// The arguments of `qb fleet status`.
 #[derive(Debug, Default, clap::Args)]
@@ -159,6 +163,14 @@ pub async fn run(ctx: &Ctx, args: StatusArgs) -> Result<Exit, CliError> {
     if used >= PEOPLE_ROOM_WARNING {
         out.print_err(&format!(
             "The fleet has used {used} % of its room for changes of people. From 50 % on, only another owner can add a person's key. At 100 %, nobody can be added, and the sites must join a new fleet: qb fleet create --help"
+        ));
+    }
+    // The status has been shown, so a relay that fails now only costs this warning.
+    let views: Vec<FleetView> = fleet.client.get(paths::FLEETS).await.unwrap_or_default();
+    let quota_used = views.iter().find(|view| view.id == fleet.config.id).and_then(|view| view.quota_used);
+    if let Some(used) = quota_used.filter(|used| *used >= QUOTA_WARNING) {
+        out.print_err(&format!(
+            "The fleet has used {used} % of its storage at the relay. At 100 %, the relay refuses new orders. Ask its operator to raise fleet_mib."
         ));
     }
     if let Some(hint) = compared.filter(|_| !out.documents()).and_then(|it| it.hint(args.behind)) {
