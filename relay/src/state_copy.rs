@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use qb_model::chain::AuditRecord;
 use qb_model::limits::{DAY_MS, HOUR_MS};
-use qb_model::{Digest, backup};
+use qb_model::{Digest, Name, backup};
 use qb_portal::view::{AuditView, Head, Problem};
 use qb_portal::{Answer, Upload, paths};
 use tokio::sync::Semaphore;
@@ -66,9 +66,7 @@ impl StateCopier {
         let bytes = download.await.inspect_err(|problem| {
             tracing::warn!(site = %site.name, "cannot copy the site's signed state, which new computers need while it is offline: {}", problem.detail);
         })?;
-        if bytes.len() > STATE_COPY_BYTES / 5 * 4 {
-            tracing::warn!(site = %site.name, bytes = bytes.len(), limit = STATE_COPY_BYTES, "the site's signed state is nearly too large to copy; remove add-ons and clusters that it does not need");
-        }
+        warn_if_nearly_too_large(&site.name, bytes.len());
         let verify = move || {
             let (state, signed) = backup::read_state(id, &bytes).map_err(|error| error.to_string())?;
             Ok::<_, String>((bytes, state.chain_head().0, signed.voters.digest))
@@ -79,6 +77,13 @@ impl StateCopier {
             .map_err(|why| Problem::unavailable("Cannot copy the signed state", why, "qb site verify"))?;
         let _copying = site.views.copying.lock().await;
         Ok(store.put_signed_state(id, (bytes, StateLabel { at, voters }), oldest.number.min(record)).await?)
+    }
+}
+
+/// Logs a warning if a state of so many bytes takes more than 80 % of what can be copied.
+fn warn_if_nearly_too_large(site: &Name, bytes: usize) {
+    if bytes > STATE_COPY_BYTES / 5 * 4 {
+        tracing::warn!(%site, bytes, limit = STATE_COPY_BYTES, "the site's signed state is nearly too large to copy; remove add-ons and clusters that it does not need");
     }
 }
 
@@ -101,4 +106,28 @@ pub(crate) async fn read(store: &Store, site: &LiveSite) -> Answer<Upload> {
 /// A file that is in memory.
 pub(crate) fn upload(bytes: Vec<u8>) -> Upload {
     Upload { length: Some(bytes.len() as u64), body: futures::stream::iter([Ok(Bytes::from(bytes))]).boxed() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Name, STATE_COPY_BYTES, warn_if_nearly_too_large};
+
+    #[test]
+    fn a_state_near_the_limit_is_announced() {
+        let log = tempfile::NamedTempFile::new().expect("a file");
+        let subscriber = tracing_subscriber::fmt().with_writer(log.reopen().expect("the file")).finish();
+        tracing::subscriber::with_default(subscriber, || {
+            for (site, percent) in [("lyon", 79), ("nice", 81)] {
+                warn_if_nearly_too_large(
+                    &site.parse::<Name>().expect("a name"),
+                    STATE_COPY_BYTES / 100 * percent,
+                );
+            }
+        });
+        let said = std::fs::read_to_string(log.path()).expect("the log");
+        assert!(
+            said.contains("nearly too large") && said.contains("nice") && !said.contains("lyon"),
+            "{said}"
+        );
+    }
 }
