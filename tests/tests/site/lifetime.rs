@@ -47,8 +47,12 @@ fn large_state(linked: &mut Linked) -> Result<()> {
     let leader = eventually(GROWN, "another machine leads", || {
         Some(site.leader()?).filter(|name| name != "node-1").context("the revoked one still leads")
     })?;
-    site.agent(&leader)?.stop()?;
     let door = socket(site, if leader == "node-2" { "node-3" } else { "node-2" })?;
+    // The survivor then has a checkpoint, but not the state that it covers.
+    eventually(GROWN, "the other machine has a checkpoint", || {
+        site.qb.ok(&["--door", &door, "node", "label", "node-2", "door=survivor", "-y"])
+    })?;
+    site.agent(&leader)?.stop()?;
     eventually(GROWN, "the site is recovered", || {
         site.qb.ok(&["--door", &door, "site", "recover", "--force", "--confirm", "lyon"])
     })?;

@@ -186,7 +186,9 @@ impl Source<'_> {
         let last_of_trust =
             document.as_ref().ok().filter(|_| is_from_relay).and_then(|document| document.trust.last());
         let floor = floor.max(last_of_trust.map_or(0, |entry| entry.index));
-        let incomplete = self.missing(&progress, read, floor, checkpoint.is_some()).await?;
+        // Only voters hand out a signed state. A survivor may still have their last checkpoint when all of them are lost.
+        let owes_state = checkpoint.is_some() && need != Need::Survivor;
+        let incomplete = self.missing(&progress, read, floor, owes_state).await?;
 
         let Progress { mut confirmed, latest, .. } = progress;
         if need != Need::Survivor && (confirmed.site.head, confirmed.site.is_exact()) != before {
@@ -320,7 +322,7 @@ impl Source<'_> {
         progress: &Progress,
         read: Result<(), Stop>,
         floor: u64,
-        has_checkpoint: bool,
+        owes_state: bool,
     ) -> Result<Option<String>, Error> {
         let (door, have) = (self.client.door(), progress.latest.head.index);
         let is_relay = door.relay().is_some();
@@ -333,7 +335,7 @@ impl Source<'_> {
                 self.ends_by(have).await?
             }
             Err(Stop::Invalid(error) | Stop::Unavailable(error)) => return Err(error),
-            Err(Stop::Trimmed) if has_checkpoint && !is_relay => {
+            Err(Stop::Trimmed) if owes_state && !is_relay => {
                 return Err(invalid(
                     "old records are gone, and the door returns no signed state in their place",
                 ));
