@@ -82,6 +82,7 @@ pub struct FleetCheckpointView {
     /// Version of this document: 1.
     pub v: u8,
     /// Its envelope, as JSON text; null if the relay has none that suits the session's key.
+    #[schema(required)]
     pub checkpoint: Option<String>,
     /// The envelopes of its entries from the requested sequence number on, as JSON text.
     pub entries: Vec<String>,

@@ -24,22 +24,28 @@ pub struct VolumeBackupsView {
 #[serde(default)]
 pub struct NodeVolumesView {
     /// The node's name.
+    #[schema(required)]
     pub host: String,
     /// Its cluster.
+    #[schema(required)]
     pub cluster: String,
     /// When its last finished backup began.
-    #[schema(value_type = Option<u64>)]
+    #[schema(value_type = Option<u64>, required)]
     pub taken: Option<Millis>,
     /// The digests of the `backup.volumes` and the `cluster.backup` that were the newest then.
+    #[schema(required)]
     pub follows: Vec<String>,
     /// When the backup began that runs now.
-    #[schema(value_type = Option<u64>)]
+    #[schema(value_type = Option<u64>, required)]
     pub running_since: Option<Millis>,
     /// Its volumes. One control plane node also lists those that no node can back up.
+    #[schema(required)]
     pub volumes: Vec<VolumeView>,
     /// What failed that is not about one volume.
+    #[schema(required)]
     pub problems: Vec<String>,
     /// Its latest restore.
+    #[schema(required)]
     pub restore: Option<VolumeRestoreView>,
 }
 
@@ -51,6 +57,7 @@ pub struct VolumeView {
     /// Its newest backup at each place.
     pub copies: Vec<VolumeCopyView>,
     /// Why its last backup did not reach every place.
+    #[schema(required)]
     pub problem: Option<String>,
 }
 

@@ -62,6 +62,7 @@ async fn a_session_opens_the_network_door() {
             "rules",
             "targets",
             "state",
+            "volumes",
             "join-requests",
         ]
         .iter()

@@ -245,6 +245,8 @@ fn fields_that_are_always_sent_are_required() {
             "DownloadPayload.",
             "FleetOrder.",
             "FleetPart.",
+            "FleetPartialLog.",
+            "FleetRestore.",
         ]
         .iter()
         .any(|sent| field.starts_with(sent))

@@ -106,8 +106,7 @@ Exit codes: 0 healthy, 1 unhealthy, 4 unknown, 5 being built, restored or delete
     Attach(AttachArgs),
     /// Take nodes out of a cluster; they return to the pool
     #[command(after_help = "Examples:
-  qb cluster detach clus100 lyon-r1-02 --plan
-  qb cluster detach clus100 lyon-r1-02 lyon-r2-02
+  qb cluster detach clus100 lyon-r1-02 lyon-r2-02 --plan
   qb cluster detach clus100 lyon-r1-02 --delete-emptydir-data
   qb cluster detach clus100 lyon-r1-02 --move-volumes-to lyon-r2-02 --with spare
 
