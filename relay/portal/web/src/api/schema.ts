@@ -902,7 +902,7 @@ export interface components {
         /** @description A checkpoint with a page of the entries that it names. */
         FleetCheckpointView: {
             /** @description Its envelope, as JSON text; null if the relay has none that suits the session's key. */
-            checkpoint?: string | null;
+            checkpoint: string | null;
             /** @description The envelopes of its entries from the requested sequence number on, as JSON text. */
             entries: string[];
             /** @description Whether it names further entries. */
@@ -2900,7 +2900,7 @@ export interface components {
             /** @description Its newest backup at each place. */
             copies: components["schemas"]["VolumeCopyView"][];
             /** @description Why its last backup did not reach every place. */
-            problem?: string | null;
+            problem: string | null;
         };
         /** @description Signature of a voter. */
         VoterSignature: {
