@@ -117,7 +117,10 @@ impl NameChange {
         let (names, server, rest) = read(text)?;
         let Some(names) = self.apply(&names) else { return Ok(None) };
         let after = with_names(text, &names);
-        if read(&after).ok() != Some((names, server, rest)) {
+        // The reader accepts a repeated key, but kubeadm warns about it.
+        let sections =
+            after.lines().filter(|line| line.trim_start_matches(['"', '\'']).starts_with("apiServer"));
+        if sections.count() > 1 || read(&after).ok() != Some((names, server, rest)) {
             return Err("apiServer is not in the block style that kubeadm writes".to_owned());
         }
         Ok(Some(after))
