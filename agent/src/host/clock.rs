@@ -13,6 +13,8 @@ use qb_model::Millis;
 const EARLIEST: Millis = Millis(1_767_225_600_000);
 /// Longest time that a site may have been off, in milliseconds: 10 years. A running site writes to its log every hour.
 const OFF: u64 = 10 * 365 * qb_model::limits::DAY_MS;
+/// Greatest age of a site, in milliseconds: 50 years. It is all that a machine can judge by until it has the site's log.
+const LIFE: u64 = 5 * OFF;
 /// How far a clock may be behind the site's last log entry, in milliseconds.
 const BEHIND: u64 = 600_000;
 
@@ -67,7 +69,8 @@ impl SiteClock {
 
 /// The problem with a clock that shows `now`, and the command that helps; none if the clock can be right.
 pub fn wrong(now: Millis, known: Known) -> Option<String> {
-    (known.is_early(now) || known.is_late(now)).then(|| {
+    let is_late = if known.log == Millis(0) { now > known.charter.plus(LIFE) } else { known.is_late(now) };
+    (known.is_early(now) || is_late).then(|| {
         format!("the clock is at {}, which cannot be right: set it, `timedatectl set-ntp true`", utc(now))
     })
 }
@@ -125,6 +128,13 @@ mod tests {
             let set = Millis(stamp + 5_000);
             assert_eq!(clock.read(set, later, known), set, "{now} {log}");
         }
+    }
+
+    #[test]
+    fn a_new_machine_of_an_old_site_has_no_wrong_clock() {
+        let known = Known { charter: EARLIEST, log: Millis(0) };
+        assert_eq!(wrong(EARLIEST.plus(2 * OFF), known), None);
+        assert!(wrong(EARLIEST.plus(LIFE + 1), known).is_some());
     }
 
     #[test]
