@@ -262,16 +262,22 @@ impl Node {
     }
 
     /// All members that this node knows of: those in the replicated state, and verified voters that it lacks. While
-    /// the node has no state, those that its admission named.
+    /// that state is from before the node's admission, also those that the admission named.
     pub fn members(&self) -> BTreeSet<NodeId> {
         let state = self.site();
+        let mut members = BTreeSet::new();
         if state.founded() {
-            state.nodes().keys().copied().chain(self.search.successors(&state)).collect()
+            members.extend(state.nodes().keys().copied().chain(self.search.successors(&state)));
         } else {
-            let record = self.admission.record();
-            let named = record.admit.iter().flat_map(|a| a.members.iter().map(|(n, _)| *n));
-            named.chain(record.addresses.iter().map(|(n, _)| *n)).chain(self.epochs.founder()).collect()
+            members.extend(self.epochs.founder());
         }
+        // A new machine of an old site begins with a snapshot, and may restart before it has stored anything newer.
+        if state.node(&self.id()).is_none() {
+            let record = self.admission.record();
+            let named = record.admit.iter().flat_map(|a| &a.members).chain(&record.addresses);
+            members.extend(named.map(|(n, _)| *n).filter(|n| !state.tombstones().contains_key(n)));
+        }
+        members
     }
 
     /// All voters that this node knows of, the leader first. One that has just entered an epoch knows of its founder only.
