@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use qb_model::action::{Action, Label};
 use qb_tests::signing::Signatory;
 use qb_tests::site::{ADMIN, Site};
@@ -97,7 +97,8 @@ fn pipeline(site: &mut Site) -> Result<()> {
     )?;
     // Signed here, since 480 runs of `qb` take most of a minute of processor time.
     let key = Signatory::of_file(ADMIN, &site.qb.keys().join("pipeline.key"))?;
-    let (id, head, node) = (site.view()?.id.parse()?, site.head()?, site.nodes()?[4].id.parse()?);
+    let node = site.nodes()?.into_iter().find(|it| it.name == "node-5" && it.state != "revoked");
+    let (id, head, node) = (site.view()?.id.parse()?, site.head()?, node.context("no node-5")?.id.parse()?);
     for round in 1..=480 {
         let labels = vec![Label { key: "round".to_owned(), value: round.to_string() }];
         let answer =
