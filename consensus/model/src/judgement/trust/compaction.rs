@@ -39,9 +39,9 @@ pub(crate) struct InUse {
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "TrustSummary")]
 struct Summary {
-    /// [`TrustState::permanent_changes`].
+    /// The first of [`TrustState::change_digests`].
     permanent: Digest,
-    /// [`TrustState::droppable_changes`].
+    /// The second of them.
     droppable: Digest,
     admins: BTreeMap<Name, Admin>,
     gone: BTreeMap<Name, Generation>,
@@ -86,7 +86,7 @@ fn drop_changes(log: &mut [TrustEntry], dropped: &BTreeSet<usize>, summary: &[u8
 impl TrustState {
     /// What owners sign with `trust.compact`.
     pub fn summary_digest(&self) -> Digest {
-        hash(&self.summary(&self.own_members()))
+        hash(&self.summary(&self.own_members(), self.change_digests()))
     }
 
     /// How many changes compactions have dropped.
@@ -94,11 +94,11 @@ impl TrustState {
         self.log.iter().filter(|entry| entry.is_dropped_change()).count()
     }
 
-    fn summary(&self, own: &Members) -> Vec<u8> {
+    fn summary(&self, own: &Members, (permanent, droppable): (Digest, Digest)) -> Vec<u8> {
         let sso = own.sso.as_deref();
         let summary = Summary {
-            permanent: self.permanent_changes(),
-            droppable: self.droppable_changes(),
+            permanent,
+            droppable,
             admins: own.admins.clone(),
             gone: own.gone.clone(),
             own_keys: own.own_keys.clone(),
@@ -116,34 +116,26 @@ impl TrustState {
         self.log.iter().flat_map(TrustEntry::piece).collect()
     }
 
-    /// A hash of the changes of those kinds that are never dropped.
-    pub(super) fn permanent_changes(&self) -> Digest {
-        let mut hash = Sha256::new();
-        for (_, entry) in self.changes() {
-            if entry.subject().is_none() {
-                hash.update(entry.digest.0);
-            }
-        }
-        Digest(hash.finalize().into())
-    }
-
-    /// A hash of the other changes and their subjects. It is the same whether they were dropped or not.
-    fn droppable_changes(&self) -> Digest {
-        let mut hash = Sha256::new();
+    /// Two hashes: of the changes of those kinds that are never dropped, and of the other changes with their subjects. The
+    /// second is the same whether they were dropped or not.
+    pub(super) fn change_digests(&self) -> (Digest, Digest) {
+        let (mut permanent, mut droppable) = (Sha256::new(), Sha256::new());
         for (_, entry) in self.changes() {
             if let Some(subject) = entry.subject() {
-                hash.update(entry.digest.0);
-                hash.update(Sha256::digest(subject));
+                droppable.update(entry.digest.0);
+                droppable.update(Sha256::digest(subject));
+            } else {
+                permanent.update(entry.digest.0);
             }
         }
-        Digest(hash.finalize().into())
+        (Digest(permanent.finalize().into()), Digest(droppable.finalize().into()))
     }
 
     /// The site's own members as the `trust.compact` with this digest describes them. During a replay, they are completed
     /// from the summary in the placeholders.
     pub(super) fn summarized(&self, signed: &Digest, is_replay: bool) -> Result<Members, Reason> {
-        let mut own = self.own_members();
-        if hash(&self.summary(&own)) == *signed {
+        let (mut own, digests) = (self.own_members(), self.change_digests());
+        if hash(&self.summary(&own, digests)) == *signed {
             return Ok(own);
         }
         let bytes = Some(self.carried_summary()).filter(|bytes| is_replay && hash(bytes) == *signed);
@@ -154,8 +146,7 @@ impl TrustState {
             derived.is_some_and(|derived| admin.keys.keys().all(|key| derived.keys.contains_key(key)))
         };
         let fits = |summary: &Summary| {
-            summary.permanent == self.permanent_changes()
-                && summary.droppable == self.droppable_changes()
+            (summary.permanent, summary.droppable) == digests
                 && summary.admins.iter().all(is_derived)
                 && summary.sso_keys.is_some() == (own.sso.is_some() && rotations(&self.head) == 0)
         };
@@ -177,7 +168,7 @@ impl TrustState {
     /// # Errors
     /// The log would not become smaller.
     pub(crate) fn compact(&self, next: &Self, in_use: &InUse) -> Result<Self, Reason> {
-        let (mut log, summary) = (next.log.clone(), self.summary(&self.own_members()));
+        let (mut log, summary) = (next.log.clone(), self.summary(&self.own_members(), self.change_digests()));
         drop_changes(&mut log, &self.droppable(in_use), &summary);
         if log.iter().map(|entry| entry.envelope.len() as u64).sum::<u64>() >= self.log_bytes {
             let text = "the trust log has too few changes that can be dropped";

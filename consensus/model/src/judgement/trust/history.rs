@@ -102,7 +102,7 @@ impl TrustState {
 
     /// A hash of all that decides who may sign for the owners. A compaction changes it at no head.
     pub fn owners_digest(&self) -> Digest {
-        let mut hash = Sha256::new().chain_update(self.permanent_changes().0);
+        let mut hash = Sha256::new().chain_update(self.change_digests().0.0);
         for (name, owner) in self.admins().iter().filter(|(_, admin)| admin.role == Role::Owner) {
             for (key, held) in &owner.keys {
                 hash.update(key.0);

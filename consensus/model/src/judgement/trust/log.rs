@@ -58,8 +58,18 @@ pub enum TrustFault {
 /// # Errors
 /// The first entry that does not follow.
 pub fn replay_log(charter: &Charter, entries: &[TrustEntry]) -> Result<TrustState, TrustError> {
+    replay_log_with(charter, entries, |_, _| ())
+}
+
+/// [`replay_log`], which shows `visit` each entry with the trust before it. That trust is proved only if the replay succeeds.
+pub(crate) fn replay_log_with(
+    charter: &Charter,
+    entries: &[TrustEntry],
+    mut visit: impl FnMut(&TrustState, &TrustEntry),
+) -> Result<TrustState, TrustError> {
     let mut trust = TrustState::from_charter(charter);
     for (at, entry) in entries.iter().enumerate() {
+        visit(&trust, entry);
         let fail = |why| TrustError { at, index: entry.index, why };
         retrace(&mut trust, entry).map_err(fail)?;
     }

@@ -45,6 +45,7 @@ pub use authority::{Authority, Shortfall, Signatory, authority, takes_many};
 pub(crate) use authority::{counts, is_own};
 pub(crate) use compaction::{InUse, signing_keys};
 pub use entry::{TrustEntry, has_head, next_trust_head, reaches};
+pub(crate) use log::replay_log_with;
 pub use log::{TrustError, TrustFault, may_turn_time, replay_log, retrace, step};
 pub use membership::Membership;
 pub use people::{Chain, People};

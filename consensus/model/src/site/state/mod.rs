@@ -300,8 +300,7 @@ impl SiteState {
             return Err(SnapshotError::OtherSite { found: state.site, expected: held.site });
         }
         let charter = Charter::verify(&state.charter).map_err(|e| SnapshotError::Trust(e.to_string()))?;
-        let replayed = crate::judgement::trust::replay_log(&charter, state.trust.log())
-            .map_err(|e| SnapshotError::Trust(e.to_string()))?;
+        let (replayed, cited) = snapshot::Cited::replay(&charter, &state)?;
         if replayed != state.trust {
             return Err(SnapshotError::Trust("admins, policy or publishers differ".into()));
         }
@@ -320,7 +319,7 @@ impl SiteState {
         if crate::mutant::planted("unfounded-snapshot") {
             return Ok(state);
         }
-        state.check_foundations()?;
+        state.check_foundations(cited)?;
         state.check_history()?;
         Ok(state)
     }

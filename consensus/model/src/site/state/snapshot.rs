@@ -4,29 +4,46 @@ use std::collections::BTreeMap;
 
 use super::cluster_upgrade::brings;
 use super::restore::names_other;
-use super::{NodePhase, NodeRecord, SiteState, SnapshotError};
+use super::{LiveIntent, NodePhase, NodeRecord, SiteState, SnapshotError};
 use crate::basics::ids::{Digest, Name, NodeId};
 use crate::judgement::chain::Head;
 use crate::judgement::judge::verify_author;
 use crate::judgement::token::Entry;
+use crate::judgement::trust::{TrustState, replay_log_with};
 use crate::orders::action::{Action, NodeRole, Placement};
+use crate::orders::charter::Charter;
 use crate::orders::fields::{ObjectId, merge};
 use crate::site::assignment::{Citation, implied, manages, replaces, signed_intent};
 
 /// Actions of cited intents, each verified once.
-struct Cited<'a> {
+pub(super) struct Cited<'a> {
     state: &'a SiteState,
     verified: BTreeMap<Digest, Option<Action>>,
 }
 
-impl Cited<'_> {
+impl<'a> Cited<'a> {
+    /// Replays the state's trust log, and verifies on the way each intent that is older than its last entry. Deriving the trust
+    /// of its time for each of them would cost the product of both numbers.
+    pub(super) fn replay(
+        charter: &Charter,
+        state: &'a SiteState,
+    ) -> Result<(TrustState, Self), SnapshotError> {
+        let mut intents = Vec::from_iter(state.intents.iter());
+        intents.sort_by_key(|(_, live)| live.cites.index);
+        let (mut intents, mut verified) = (intents.into_iter().peekable(), BTreeMap::new());
+        let trust = replay_log_with(charter, state.trust.log(), |then, next| {
+            while let Some((digest, live)) = intents.next_if(|(_, live)| live.cites.index <= next.index) {
+                verified.insert(*digest, signed_action(live, then));
+            }
+        });
+        Ok((trust.map_err(|e| SnapshotError::Trust(e.to_string()))?, Self { state, verified }))
+    }
+
     /// The action of a cited intent, if it is held and admins of its time signed it.
     fn action(&mut self, cites: &Citation) -> Option<&Action> {
         let state = self.state;
         let live = state.intents.get(&cites.digest).filter(|live| live.cites == *cites)?;
-        let verify =
-            || signed_intent(&live.envelope, &state.trust, cites, live.at).ok().map(|i| i.action.into_base());
-        self.verified.entry(cites.digest).or_insert_with(verify).as_ref()
+        self.verified.entry(cites.digest).or_insert_with(|| signed_action(live, &state.trust)).as_ref()
     }
 
     /// The whole set that an object's intents add up to, if admins signed all of them for it and `last` is the newest.
@@ -46,11 +63,14 @@ impl Cited<'_> {
     }
 }
 
+fn signed_action(live: &LiveIntent, trust: &TrustState) -> Option<Action> {
+    Some(signed_intent(&live.envelope, trust, &live.cites, live.at).ok()?.action.into_base())
+}
+
 impl SiteState {
     /// Checks that every node, tombstone, order and cluster rests on a validly signed intent.
-    pub(super) fn check_foundations(&self) -> Result<(), SnapshotError> {
+    pub(super) fn check_foundations(&self, mut cited: Cited<'_>) -> Result<(), SnapshotError> {
         let unfounded = |what: String| Err(SnapshotError::Unfounded { what });
-        let mut cited = Cited { state: self, verified: BTreeMap::new() };
         for (id, node) in self.nodes.iter() {
             if *id != node.node || !node_stands(&mut cited, node) {
                 return unfounded(format!("node {}", node.host));
