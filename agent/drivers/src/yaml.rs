@@ -102,15 +102,47 @@ pub(crate) fn single(text: &str) -> Result<Value, String> {
     Ok(all.pop().unwrap_or_default())
 }
 
-/// The text of such a file. The library writes YAML 1.2, and so drops the quotes of `"on"` or `"1_000"`, which Kubernetes
-/// needs. A document that would not be read back the same is therefore written as JSON.
+/// The text of such a file, in block style, since other code finds settings by their lines. The library writes YAML 1.2, and
+/// so drops the quotes of `"on"` or `"1_000"`, which Kubernetes needs. They are put back.
 ///
 /// # Errors
-/// The library cannot write it.
+/// The library cannot write it, or the text would be read as other values.
 pub(crate) fn to_text(document: &Value) -> Result<String, String> {
-    let text = serde_yaml_ng::to_string(document).map_err(|e| e.to_string())?;
-    let is_faithful = single(&text).is_ok_and(|read| read == *document);
-    Ok(if is_faithful { text } else { to_lines([document]).join("\n") + "\n" })
+    let mut quoted = Vec::new();
+    let mut text =
+        serde_yaml_ng::to_string(&with_markers(document, &mut quoted)).map_err(|e| e.to_string())?;
+    for (number, original) in quoted.iter().enumerate() {
+        text = text.replace(&marker(number), &Value::from(*original).to_string());
+    }
+    if single(&text).is_ok_and(|read| read == *document) {
+        Ok(text)
+    } else {
+        Err("one of its values cannot be written as YAML".to_owned())
+    }
+}
+
+fn marker(number: usize) -> String {
+    format!("qb-quoted-{number}-text")
+}
+
+/// A copy in which a [`marker`] stands for each text that would lose needed quotes. Those are added to `quoted`.
+fn with_markers<'a>(value: &'a Value, quoted: &mut Vec<&'a str>) -> Value {
+    fn mark<'a>(text: &'a str, quoted: &mut Vec<&'a str>) -> String {
+        let written = serde_yaml_ng::to_string(text).unwrap_or_default();
+        if single(&written).is_ok_and(|read| read == text) {
+            return text.to_owned();
+        }
+        quoted.push(text);
+        marker(quoted.len() - 1)
+    }
+    match value {
+        Value::String(text) => mark(text, quoted).into(),
+        Value::Array(all) => all.iter().map(|item| with_markers(item, quoted)).collect(),
+        Value::Object(all) => Value::Object(
+            all.iter().map(|(key, item)| (mark(key, quoted), with_markers(item, quoted))).collect(),
+        ),
+        other => other.clone(),
+    }
 }
 
 /// The cause of an error, with its line. It may quote a value.
@@ -194,6 +226,7 @@ mod tests {
     #[test]
     fn a_written_file_keeps_the_types_of_its_values() {
         assert_eq!(to_text(&json!({"a": ["b", 1]})).unwrap(), "a:\n- b\n- 1\n");
+        assert_eq!(to_text(&json!({"a": "on", "y": ["no"]})).unwrap(), "a: \"on\"\n\"y\":\n- \"no\"\n");
         for text in ["on", "NO", "y", "0644", "1_000", "12e4567", "a: no\nb: no\n"] {
             let document = json!({"env": [{"value": text}]});
             assert_eq!(single(&to_text(&document).unwrap()), Ok(document));
