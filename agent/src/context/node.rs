@@ -272,8 +272,12 @@ impl Node {
             members.extend(self.epochs.founder());
         }
         // A new machine of an old site begins with a snapshot, and may restart before it has stored anything newer.
-        if state.node(&self.id()).is_none() {
-            let record = self.admission.record();
+        // A state that owners have restored since the admission decides alone.
+        let record = self.admission.record();
+        let mut known = record.admit.iter().flat_map(|admit| &admit.trust_log);
+        if state.node(&self.id()).is_none()
+            && state.trust().root().is_none_or(|root| known.any(|entry| entry.digest == root.digest))
+        {
             let named = record.admit.iter().flat_map(|a| &a.members).chain(&record.addresses);
             members.extend(named.map(|(n, _)| *n).filter(|n| !state.tombstones().contains_key(n)));
         }
