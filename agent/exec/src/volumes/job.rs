@@ -137,6 +137,7 @@ pub struct Report {
     /// What failed, apart from the backup of one volume.
     pub problems: Vec<String>,
     /// Each restored claim, with the time at which the backup that was read began.
+    #[serde(default)]
     pub restored_as_of: Vec<(String, Millis)>,
 }
 

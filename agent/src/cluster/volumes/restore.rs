@@ -34,10 +34,10 @@ pub enum ClaimStep {
 }
 
 /// Why claims must not switch to what was `restored`; none if they may. `writer` is the report of the node that writes the
-/// repository. A backup with a problem does not count, since it may lack files, and a restore then prefers an older one.
+/// repository. It lists only copies that lack no files.
 fn outdated(writer: &NodeVolumesView, restored: &[(String, Millis)]) -> Option<String> {
     restored.iter().find_map(|(claim, taken)| {
-        let volume = writer.volumes.iter().find(|it| it.claim == *claim && it.problem.is_none())?;
+        let volume = writer.volumes.iter().find(|it| it.claim == *claim)?;
         let newer = volume.copies.iter().filter(|copy| copy.taken > *taken).max_by_key(|copy| copy.taken)?;
         Some(format!(
             "no claim was changed, since a newer backup of {claim} at {} was not found: check that place and --from, \
@@ -254,11 +254,12 @@ mod tests {
             copies: vec![copy("node h1", 1), copy("target nas", 2)],
             problem: problem.map(str::to_owned),
         };
-        let volumes = vec![volume("a/db", None), volume("a/part", Some("files vanished"))];
+        let volumes = vec![volume("a/db", None), volume("a/part", Some("node h1 is full"))];
         let writer = NodeVolumesView { volumes, ..NodeVolumesView::default() };
         let why = |claim: &str, taken| outdated(&writer, &[(claim.to_owned(), Millis(taken))]);
         assert!(why("a/db", 1).is_some_and(|text| text.contains("a/db at target nas")));
-        for (claim, taken) in [("a/db", 2), ("a/db", 3), ("a/part", 1), ("a/other", 1)] {
+        assert!(why("a/part", 1).is_some(), "one place that failed hides no newer copy at another");
+        for (claim, taken) in [("a/db", 2), ("a/db", 3), ("a/part", 2), ("a/other", 1)] {
             assert_eq!(why(claim, taken), None, "{claim} {taken}");
         }
     }
