@@ -21,7 +21,7 @@ const MOVES = new Set(['cluster.adopt', 'cluster.attach', 'cluster.detach', 'clu
 
 /** The cluster's whole name; null for an order about something else. */
 export function clusterOf({ action, sentence }: Pick<IntentView, 'action' | 'sentence'>): string | null {
-  if (!action.startsWith('cluster.') && action !== 'backup.delete') return null;
+  if (!action.startsWith('cluster.') && !action.startsWith('backup.volumes') && action !== 'backup.delete') return null;
   return (FORMS[action] ?? OTHER).exec(sentence)?.[1] ?? null;
 }
 
