@@ -228,7 +228,7 @@ fn local_claims_without_a_backup_are_named_and_the_cluster_stays_healthy() {
         .map(|about| serde_json::json!({"kind": "local-volume", "about": about, "text": "is lost"}));
     let losses = serde_json::json!({"more": 0, "nodes": [{"node": "h1", "more": 0, "effects": effects}]});
     let losses: LossesView = serde_json::from_value(losses).unwrap();
-    let told = |backups: Option<&VolumeBackupsView>| {
+    let shown = |backups: Option<&VolumeBackupsView>| {
         let mut health = assess(&well(), &[], &[]);
         health.without_backup = without_backup(&well(), &losses, backups);
         let clock = Clock { now: NOW, zone: jiff::tz::TimeZone::UTC, is_exact: false };
@@ -236,7 +236,7 @@ fn local_claims_without_a_backup_are_named_and_the_cluster_stays_healthy() {
         assert!(text.contains("prod is healthy."), "{text}");
         text
     };
-    let off = told(Some(&VolumeBackupsView::default()));
+    let off = shown(Some(&VolumeBackupsView::default()));
     assert!(off.contains("pvc a/failed, a/new, a/safe  no backup, since"), "{off}");
     assert!(off.ends_with("\n  qb backup volumes enable prod\n"), "{off}");
 
@@ -245,13 +245,13 @@ fn local_claims_without_a_backup_are_named_and_the_cluster_stays_healthy() {
             {"claim": "a/failed", "copies": [], "problem": "the disk is full"},
             {"claim": "a/safe", "copies": [{"place": "target nas", "taken": 1}], "problem": null}]}]}"#;
     let mut backups: VolumeBackupsView = serde_json::from_str(on).unwrap();
-    let on = told(Some(&backups));
+    let on = shown(Some(&backups));
     assert!(on.contains("pvc a/failed  no backup: the disk is full\n"), "{on}");
     assert!(on.contains("pvc a/new  no backup: newer") && !on.contains("a/safe"), "{on}");
 
     backups.nodes[0].volumes.clear();
     backups.nodes[0].problems.push("the node cannot be asked".to_owned());
-    for unknown in [told(Some(&backups)), told(None)] {
+    for unknown in [shown(Some(&backups)), shown(None)] {
         assert!(unknown.contains("a/safe  no known backup") && !unknown.contains("enable"), "{unknown}");
     }
 }
