@@ -22,7 +22,7 @@ use crate::host;
 use crate::membership::directory::Directory;
 use crate::membership::duplicates::Duplicates;
 use crate::membership::knock::server::KnockListener;
-use crate::membership::record::{Membership, verify_admit};
+use crate::membership::record::{Membership, verify_stored_admit};
 use crate::monitor::alerts::{AlertState, Alerts};
 use crate::monitor::channels::Channels;
 use crate::monitor::failure_detector::FailureDetector;
@@ -168,7 +168,7 @@ fn admission(config: &Config, enrolment: &Enrolment, identity: &Identity) -> Res
     let record = Membership::read(&config.state.join(admission::FILE))?;
     Ok(record.filter(|record| match &record.admit {
         None => true,
-        Some(admit) => match verify_admit(admit, &enrolment.charter, identity.node) {
+        Some(admit) => match verify_stored_admit(admit, &enrolment.charter, identity.node) {
             Ok(()) => true,
             Err(e) => {
                 tracing::warn!("{e}; this node asks the site to admit it again");

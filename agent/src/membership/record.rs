@@ -12,7 +12,7 @@ use qb_model::assignment::{Citation, signed_intent};
 use qb_model::charter::Charter;
 use qb_model::judge::{verify_author, verify_logged};
 use qb_model::token::{Entry, TokenError};
-use qb_model::trust::{TrustEntry, TrustState, replay_log};
+use qb_model::trust::{TrustEntry, TrustState, replay_log, retrace_log};
 use serde::{Deserialize, Serialize};
 
 use crate::context::files;
@@ -85,10 +85,20 @@ pub struct AdmitError(String);
 /// Verifies that an admin authorized this node: someone whose rights follow from the charter in this node's
 /// own enrolment file.
 pub fn verify_admit(admit: &Admit, charter: &[u8], this_node: NodeId) -> Result<(), AdmitError> {
+    check_admit(admit, &replay_trust(charter, &admit.trust_log).map_err(AdmitError)?, this_node)
+}
+
+/// Checks that a stored admission still fits this node's key and enrolment file. Its trust log was verified before it was stored.
+pub fn verify_stored_admit(admit: &Admit, charter: &[u8], this_node: NodeId) -> Result<(), AdmitError> {
+    let charter = Charter::verify(charter).map_err(|e| AdmitError(e.to_string()))?;
+    let trust = retrace_log(&charter, &admit.trust_log).map_err(|e| AdmitError(e.to_string()))?;
+    check_admit(admit, &trust, this_node)
+}
+
+fn check_admit(admit: &Admit, trust: &TrustState, this_node: NodeId) -> Result<(), AdmitError> {
     let fail = |e: String| AdmitError(e);
-    let trust = replay_trust(charter, &admit.trust_log).map_err(fail)?;
     if Entry::is_one(&admit.envelope) {
-        return verify_token_entry(&admit.envelope, &trust, this_node);
+        return verify_token_entry(&admit.envelope, trust, this_node);
     }
     let envelope = qb_model::envelope::Envelope::parse(&admit.envelope).map_err(|e| fail(e.to_string()))?;
     let cites = Citation { digest: envelope.digest(), index: admit.index };
@@ -96,7 +106,7 @@ pub fn verify_admit(admit: &Admit, charter: &[u8], this_node: NodeId) -> Result<
     // serves as well, since the question is who signed it.
     let intent = qb_model::intent::Intent::parse(envelope.payload()).map_err(|e| fail(e.to_string()))?;
     let at = intent.issued_ms;
-    let intent = signed_intent(&admit.envelope, &trust, &cites, at).map_err(fail)?;
+    let intent = signed_intent(&admit.envelope, trust, &cites, at).map_err(fail)?;
     match intent.action {
         Action::NodeAuthorize { nodes } | Action::SiteFound { nodes }
             if nodes.iter().any(|n| n.node == this_node) =>

@@ -5,7 +5,7 @@
 //! what the node knows.
 
 use qb_model::NodeId;
-use qb_model::attest::{Attestation, Unverified, chain, continues, verify_checkpoint, verify_trust};
+use qb_model::attest::{Attestation, Unverified, Verifier, chain, continues, verify_checkpoint};
 use qb_model::state::SiteState;
 
 use crate::context::search::{Successors, position};
@@ -30,7 +30,7 @@ pub fn verify(
     let invalid = |why: Unverified| format!("its proof of the voters is not valid: {why}");
     let document = serde_json::from_slice::<Attestation>(json).map_err(|e| Unverified::Form(e.to_string()));
     let proof = document.and_then(|document| document.decode()).map_err(invalid)?;
-    let trust = verify_trust(own.site(), &proof).map_err(invalid)?;
+    let trust = Verifier::knowing(own.trust().clone()).trust_of(&proof).map_err(invalid)?;
     let (Some(founding), Some(checkpoint)) = (&proof.founding, &proof.checkpoint) else {
         return Err("it has no checkpoint that a majority of the voters signed".to_owned());
     };

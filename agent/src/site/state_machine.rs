@@ -114,7 +114,8 @@ impl Machine for SiteMachine {
 
     fn load(&mut self, own: &[u8]) -> Result<(), MachineError> {
         let state = if backup::is_one(own) { backup::state_of(own).unwrap_or_default() } else { own };
-        self.state = SiteState::from_snapshot(state, &self.state).map_err(|e| MachineError(e.to_string()))?;
+        self.state =
+            SiteState::from_stored_snapshot(state, &self.state).map_err(|e| MachineError(e.to_string()))?;
         Ok(())
     }
 

@@ -40,10 +40,10 @@ pub(super) fn nodes(
     };
     let log = document.decode().map_err(|e| e.to_string())?.trust;
     let newest = replay_log(&charter, &log).map_err(|e| e.to_string())?;
-    let mut nodes = BTreeSet::new();
+    let (mut nodes, mut past) = (BTreeSet::new(), newest.past());
     for admission in admissions {
-        let trust = newest.before(admission.index).map_err(|e| e.to_string())?;
-        nodes.extend(authorized(&trust, admission).map_err(|e| format!("intent {}: {e}", admission.index))?);
+        let trust = past.before(admission.index).map_err(|e| e.to_string())?;
+        nodes.extend(authorized(trust, admission).map_err(|e| format!("intent {}: {e}", admission.index))?);
     }
     Ok(nodes)
 }

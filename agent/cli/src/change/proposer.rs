@@ -1,13 +1,11 @@
 //! What the approver of a proposal is told about its origin, from the verified audit log.
 
 use qb_model::action::Action;
-use qb_model::charter::Charter;
 use qb_model::envelope::Envelope;
 use qb_model::intent::Intent;
 use qb_model::judgement::proposals::{Proposal, cited_by};
 use qb_model::outcome::Reason;
 use qb_model::sso::{Credential, Person};
-use qb_model::trust::{TrustState, retrace};
 
 use crate::error::{CliError, sentence};
 use crate::proof::verified::Snapshot;
@@ -39,9 +37,7 @@ pub(crate) fn refusal(why: &Reason) -> CliError {
 /// The person whose login signed a proposal, by the trust log of that time: the provider's keys may have changed since.
 fn person(site: &Snapshot, proposal: &Proposal) -> Option<Person> {
     let credential = Credential::of(&Envelope::parse(&proposal.envelope).ok()?)?;
-    let mut trust = TrustState::from_charter(&Charter::verify(site.trust.charter()).ok()?);
-    let mut earlier = site.trust.log().iter().take_while(|entry| entry.index < proposal.index);
-    earlier.try_for_each(|entry| retrace(&mut trust, entry).map(drop)).ok()?;
+    let trust = site.trust.before(proposal.index).ok()?;
     trust.sso_person(&credential, proposal.since).ok().filter(|person| person.admin == proposal.by)
 }
 

@@ -30,7 +30,7 @@ fn vector(name: &str) -> DoorState {
     let all = file["vectors"].as_array().unwrap();
     let one = all.iter().find(|v| v["name"] == name).unwrap();
     let site: SiteId = one["site"].as_str().unwrap().parse().unwrap();
-    read(site, &serde_json::from_value(one["document"].clone()).unwrap())
+    read(&mut attest::Verifier::new(site), &serde_json::from_value(one["document"].clone()).unwrap())
 }
 
 fn shown(doors: Vec<(&str, DoorState)>, memory: &Memory) -> String {

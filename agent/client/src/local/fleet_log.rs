@@ -6,11 +6,12 @@ use std::io::Write as _;
 use std::path::Path;
 use std::sync::Arc;
 
-use qb_model::PublicKey;
 use qb_model::fleet::checkpoint::Voucher;
 use qb_model::fleet::entry::{FleetError, SignedEntry};
 use qb_model::fleet::log::{FleetLog, Retention};
+use qb_model::{Digest, PublicKey};
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 
 use super::config::Paths;
 use super::fleets::{FleetConfig, LOG_BYTES};
@@ -21,7 +22,9 @@ use crate::text::now;
 pub(super) const LOG: &str = "log.jsonl";
 pub(super) const ARCHIVE: &str = "archive.jsonl";
 pub(super) const CHECKPOINTS: &str = "checkpoints.json";
-/// The longest such file, in bytes.
+/// The SHA-256 of the [`LOG`] that this computer has verified, in hexadecimal.
+pub(super) const VERIFIED: &str = "log.sha256";
+/// The longest file of checkpoints, in bytes.
 const CHECKPOINTS_BYTES: u64 = 256 * 1024;
 
 /// What this computer has to do with checkpoints.
@@ -36,6 +39,10 @@ pub(crate) struct Checkpoints {
 /// The entries as a file has them: one envelope per line.
 pub fn to_lines(entries: &[Arc<SignedEntry>]) -> Vec<u8> {
     Vec::from_iter(entries.iter().map(|entry| entry.to_bytes())).join(&b'\n')
+}
+
+fn checksum(lines: &[u8]) -> Vec<u8> {
+    Digest(Sha256::digest(lines).into()).to_string().into_bytes()
 }
 
 /// Appends entries to a log, and compacts it. Those that it drops are added to `archived`.
@@ -83,7 +90,7 @@ impl FleetConfig {
         error.remedy(format!("qb fleet forget {name}\nqb fleet use {id} --relay {url}"))
     }
 
-    /// Reads and verifies the entries in force. A whole log, as release 0.3 stored it, is compacted on the way.
+    /// Reads the entries in force, and verifies them unless [`Self::save_log`] wrote exactly these. A whole log, as release 0.3 stored it, is compacted on the way.
     ///
     /// # Errors
     /// The copy is missing or damaged. Without it, a relay could roll the log back unnoticed.
@@ -94,7 +101,10 @@ impl FleetConfig {
         let is_whole =
             last.is_some_and(|last| last.entry().seq.checked_add(1) == Some(text.lines().count() as u64));
         if !is_whole {
-            return FleetLog::resume(self.id, text.lines()).map_err(|why| self.damaged(&path, why));
+            let verified = files::read(&self.folder(paths).join(VERIFIED), 128);
+            let is_verified = verified.is_ok_and(|stored| stored == checksum(text.as_bytes()));
+            let read = if is_verified { FleetLog::retrace } else { FleetLog::resume };
+            return read(self.id, text.lines()).map_err(|why| self.damaged(&path, why));
         }
         let (mut lines, mut archived) = (text.lines(), Vec::new());
         let mut log = FleetLog::replay(self.id, lines.next()).map_err(|why| self.damaged(&path, why))?;
@@ -113,7 +123,9 @@ impl FleetConfig {
     pub fn save_log(&self, paths: &Paths, log: &FleetLog) -> Result<(), Error> {
         let path = self.folder(paths).join(LOG);
         if !log.has_history() {
-            return files::write(&path, &to_lines(log.entries()), 0o600, false);
+            let lines = to_lines(log.entries());
+            files::write(&path, &lines, 0o600, false)?;
+            return files::write(&self.folder(paths).join(VERIFIED), &checksum(&lines), 0o600, false);
         }
         let (mut stored, mut archived) = (self.load_log(paths)?, Vec::new());
         let new = (stored.head().seq + 1..).map_while(|seq| log.get(seq)).map(SignedEntry::to_bytes);

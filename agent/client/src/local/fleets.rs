@@ -5,6 +5,7 @@
 //! | `current.txt` | the name of the current fleet |
 //! | `NAME/fleet.json` | [`FleetConfig`] |
 //! | `NAME/log.jsonl` | the verified entries in force, one envelope per line; the relay's log must continue them |
+//! | `NAME/log.sha256` | the hash of that file as `qb` wrote it; while it fits, the signatures are not verified again |
 //! | `NAME/archive.jsonl` | the other entries that this computer has seen, in any sequence |
 //! | `NAME/checkpoints.json` | on whose checkpoint the copy rests, and when this computer last signed one |
 //! | `NAME/forgotten-N.jsonl` | the log as it was at each `qb fleet forget` |
@@ -18,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::config::Paths;
 use super::files;
-use super::fleet_log::{ARCHIVE, CHECKPOINTS, LOG, to_lines};
+use super::fleet_log::{ARCHIVE, CHECKPOINTS, LOG, VERIFIED, to_lines};
 use crate::door::RelayUrl;
 use crate::error::Error;
 
@@ -128,6 +129,7 @@ impl FleetConfig {
             }
         }
         files::remove(&folder.join(CHECKPOINTS))?;
+        files::remove(&folder.join(VERIFIED))?;
         if sites.exists() {
             std::fs::remove_dir_all(&sites).map_err(|e| Error::file("delete", &sites, &e))?;
         }

@@ -1,8 +1,8 @@
 //! What doors show of a site's state, verified from the pinned charter and compared with what this computer
 //! has seen before.
 
-use qb_model::attest::{Attestation, Attested, Unverified, Verdict, compare, judge_door, verify};
-use qb_model::{Millis, SiteId};
+use qb_model::Millis;
+use qb_model::attest::{Attestation, Attested, Unverified, Verdict, Verifier, compare, judge_door};
 
 use crate::context::session::Session;
 use crate::error::{Error, sentence};
@@ -33,9 +33,9 @@ pub struct DoorRow {
 }
 
 /// Verifies what a door returned.
-pub fn read(site: SiteId, document: &Attestation) -> DoorState {
+pub fn read(verifier: &mut Verifier, document: &Attestation) -> DoorState {
     let why = document.why.clone();
-    match document.decode().and_then(|proof| verify(site, &proof)) {
+    match document.decode().and_then(|proof| verifier.verify(&proof)) {
         Ok(state) => DoorState::Signed(Box::new(state)),
         Err(error) => DoorState::Unsigned(error, why),
     }
@@ -117,9 +117,13 @@ pub fn remember(memory: &mut Memory, rows: &[DoorRow]) {
 }
 
 /// Checks what a door returned, and remembers its state.
-fn check_door(source: &Source<'_>, answer: &Result<Attestation, Error>) -> Result<DoorRow, Error> {
+fn check_door(
+    source: &Source<'_>,
+    verifier: &mut Verifier,
+    answer: &Result<Attestation, Error>,
+) -> Result<DoorRow, Error> {
     let shown = match answer {
-        Ok(document) => read(source.site.config.id, document),
+        Ok(document) => read(verifier, document),
         Err(error) => DoorState::Unavailable(error.text.clone()),
     };
     let mut rows = Vec::new();
@@ -139,7 +143,8 @@ fn check_door(source: &Source<'_>, answer: &Result<Attestation, Error>) -> Resul
 /// # Errors
 /// The file with remembered states cannot be read or written.
 pub async fn check_session(session: &Session) -> Result<DoorRow, Error> {
-    check_door(&session.source(), &session.api.attestation().await)
+    let source = session.source();
+    check_door(&source, &mut source.verifier(), &session.api.attestation().await)
 }
 
 /// Returns the door's valid checkpoint and a warning. An old or unsigned state causes a warning only, since the
@@ -149,9 +154,10 @@ pub async fn check_session(session: &Session) -> Result<DoorRow, Error> {
 /// The state was rolled back, or contradicts what this computer has seen.
 pub(crate) fn check_for_signing(
     source: &Source<'_>,
+    verifier: &mut Verifier,
     answer: &Result<Attestation, Error>,
 ) -> Result<(Option<Attested>, Option<String>), Error> {
-    let DoorRow { door, shown, verdict } = check_door(source, answer)?;
+    let DoorRow { door, shown, verdict } = check_door(source, verifier, answer)?;
     let clock = source.ctx.observer.clock();
     let warning = match &verdict {
         Some(verdict) if verdict.forbids_signing() => {

@@ -140,9 +140,9 @@ impl Verifier {
             let unsigned =
                 |why| self.lacks(&format!("and its checkpoint is not valid: {why}")).remedy("qb site verify");
             let proof = document.decode().map_err(unsigned)?;
-            let signed = attest::verify(self.charter.site_id(), &proof).map_err(unsigned)?;
-            self.signed =
-                Some((signed, attest::verify_trust(self.charter.site_id(), &proof).map_err(unsigned)?));
+            let mut verifier = attest::Verifier::new(self.charter.site_id());
+            let signed = verifier.verify(&proof).map_err(unsigned)?;
+            self.signed = Some((signed, verifier.trust_of(&proof).map_err(unsigned)?));
         }
         let Some((_, newest)) = &self.signed else {
             let remedy = "verify or export it again with this qb, while a majority of the voters is online";

@@ -100,6 +100,11 @@ impl FleetLog {
 
     fn push(&mut self, mut chain: Chain, signed: SignedEntry) -> Result<&SignedEntry, FleetError> {
         chain.advance(&self.people, &signed)?;
+        self.apply(chain, signed)
+    }
+
+    /// Applies an entry, which is the head of `chain`.
+    fn apply(&mut self, chain: Chain, signed: SignedEntry) -> Result<&SignedEntry, FleetError> {
         if signed.entry().body.is_people() {
             self.people = self.people.changed_by(&signed)?;
         } else if self.check_content(&signed).is_ok() {

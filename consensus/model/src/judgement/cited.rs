@@ -31,14 +31,8 @@ pub fn signed_intent(
     cites: &Citation,
     at: Millis,
 ) -> Result<Intent, String> {
-    // Trust as it was then: only where it has changed since, it is derived again.
-    let replayed;
-    let then = if trust.log().last().is_none_or(|last| last.index < cites.index) {
-        trust
-    } else {
-        replayed = trust.before(cites.index).map_err(|e| e.to_string())?;
-        &replayed
-    };
+    let mut past = trust.past();
+    let then = past.before(cites.index).map_err(|e| e.to_string())?;
     // A founding intent is judged at the beginning, where there is no time yet.
     let verified = verify_logged(then, envelope, if cites.index == 1 { Millis(0) } else { at })
         .map_err(|e| e.to_string())?;

@@ -7,8 +7,9 @@
 
 use crate::basics::ids::{Digest, SiteId};
 use crate::basics::limits::ATTESTATION_BYTES;
+use crate::judgement::trust::TrustState;
 use crate::orders::charter::Charter;
-use crate::proofs::attest::{Attestation, Attested, Unverified, verify};
+use crate::proofs::attest::{Attestation, Attested, Unverified, Verifier};
 use crate::site::state::{SiteState, SnapshotError};
 use sha2::{Digest as _, Sha256};
 
@@ -73,7 +74,15 @@ fn head(proof: &Attestation) -> Vec<u8> {
 /// # Errors
 /// The first thing that does not stand.
 pub fn read(site: SiteId, bytes: &[u8]) -> Result<Backup, BackupError> {
-    take(site, None, bytes)
+    take(&mut Verifier::new(site), None, bytes)
+}
+
+/// As [`read`], for a reader who verifies several proofs of the site.
+///
+/// # Errors
+/// The first thing that does not stand.
+pub fn read_with(verifier: &mut Verifier, bytes: &[u8]) -> Result<Backup, BackupError> {
+    take(verifier, None, bytes)
 }
 
 /// As [`read`], for a member that holds a state already: nothing in it may be forgotten.
@@ -81,7 +90,7 @@ pub fn read(site: SiteId, bytes: &[u8]) -> Result<Backup, BackupError> {
 /// # Errors
 /// The first thing that does not stand.
 pub fn read_over(held: &SiteState, bytes: &[u8]) -> Result<Backup, BackupError> {
-    take(held.site(), Some(held), bytes)
+    take(&mut Verifier::knowing(held.trust().clone()), Some(held), bytes)
 }
 
 /// Whether bytes begin as a backup.
@@ -110,8 +119,16 @@ pub fn without_history(bytes: &[u8]) -> Result<Vec<u8>, BackupError> {
 /// # Errors
 /// The bytes are not a backup, or the voters signed another state.
 pub fn read_state(site: SiteId, bytes: &[u8]) -> Result<(SiteState, Attested), BackupError> {
+    read_state_with(&mut Verifier::new(site), bytes)
+}
+
+/// As [`read_state`], for a reader who verifies several proofs of the site.
+///
+/// # Errors
+/// The bytes are not a backup, or the voters signed another state.
+pub fn read_state_with(verifier: &mut Verifier, bytes: &[u8]) -> Result<(SiteState, Attested), BackupError> {
     let (proof, state) = split(bytes)?;
-    let attested = verify(site, &proof.decode()?)?;
+    let attested = verifier.verify(&proof.decode()?)?;
     let state = SiteState::from_own_snapshot(state)?.without_history();
     is_attested(&state, &attested).map_err(BackupError::Other)?;
     Ok((state, attested))
@@ -139,14 +156,16 @@ fn split(bytes: &[u8]) -> Result<(Attestation, &[u8]), BackupError> {
     Ok((proof, state))
 }
 
-fn take(site: SiteId, held: Option<&SiteState>, bytes: &[u8]) -> Result<Backup, BackupError> {
+fn take(verifier: &mut Verifier, held: Option<&SiteState>, bytes: &[u8]) -> Result<Backup, BackupError> {
     let (proof, state) = split(bytes)?;
     let proof = proof.decode()?;
-    let attested = verify(site, &proof)?;
+    let attested = verifier.verify(&proof)?;
     let charter = Charter::verify(&proof.charter).map_err(|e| Unverified::Charter(e.to_string()))?;
     let beginning = SiteState::new(charter.envelope()).map_err(|e| Unverified::Charter(e.to_string()))?;
     let digest = Digest(Sha256::digest(state).into());
-    let state = SiteState::from_snapshot(state, held.unwrap_or(&beginning))?;
+    let state = SiteState::from_own_snapshot(state)?;
+    let verified = verifier.trust().map(TrustState::log).unwrap_or_default();
+    state.check_snapshot(held.unwrap_or(&beginning), verified)?;
     is_attested(&state, &attested).map_err(BackupError::Other)?;
     Ok(Backup { state, attested, digest })
 }

@@ -5,6 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 
 use crate::basics::ids::Digest;
+use crate::basics::json;
 use crate::basics::limits::{
     DERIVED_BYTES, ENVELOPE_BYTES, KEYID_BYTES, PASSKEY_SIGNATURE_BYTES, PAYLOAD_BYTES, SIGNATURE_BYTES,
     SIGNATURES, SSO_SIGNATURE_BYTES,
@@ -146,7 +147,15 @@ impl Envelope {
     pub fn parse(bytes: &[u8]) -> Result<Self, EnvelopeError> {
         let is_derived = bytes.starts_with(DERIVED_START);
         let rules = Rules { max_bytes: if is_derived { DERIVED_BYTES } else { ENVELOPE_BYTES }, null: false };
-        let wire: Wire = strict::parse(bytes, rules, "an envelope")?;
+        Self::decode(strict::parse(bytes, rules, "an envelope")?, is_derived)
+    }
+
+    /// Reads an envelope without the strict checks of its JSON, which take most of the time of [`Self::parse`].
+    pub(crate) fn skim(bytes: &[u8]) -> Option<Self> {
+        Self::decode(json::from_slice(bytes).ok()?, bytes.starts_with(DERIVED_START)).ok()
+    }
+
+    fn decode(wire: Wire, is_derived: bool) -> Result<Self, EnvelopeError> {
         bound("signatures", wire.signatures.len(), 1, SIGNATURES)?;
         let purpose = Purpose::from_media_type(&wire.payload_type)
             .ok_or_else(|| EnvelopeError::UnknownType(wire.payload_type.chars().take(80).collect()))?;

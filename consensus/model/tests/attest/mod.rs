@@ -6,6 +6,7 @@ mod golden;
 mod heads;
 mod memory;
 mod reports;
+mod reuse;
 mod shortcuts;
 mod site;
 mod state_hash;

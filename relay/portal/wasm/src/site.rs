@@ -181,11 +181,12 @@ pub(crate) fn resume(call: &mut Call<'_>) -> Answer {
 /// voters signed it.
 pub(crate) fn from_state(call: &mut Call<'_>) -> Answer {
     let shown: &Attested = call.held(0)?;
-    let (state, signed) = backup::read_state(shown.site, call.bytes)?;
+    let mut verifier = attest::Verifier::new(shown.site);
+    let (state, signed) = backup::read_state_with(&mut verifier, call.bytes)?;
     let agrees = shown.vouches_for(&signed) && attest::compare(&signed, shown).is_none();
     ensure(agrees, "its signed state contradicts its checkpoint")?;
     crate::attest::check_index(&signed)?;
-    let mut view = keep(call, Site::new(VerifiedSite::from_state(&state)?));
+    let mut view = keep(call, Site::new(VerifiedSite::from_state_with(&verifier, &state)?));
     view["signedAt"] = signed.index.into();
     Ok(view)
 }

@@ -90,6 +90,9 @@ fn a_new_computer_reads_what_is_in_force_and_the_rest_is_archived() {
             at third fleet order withdraw 20 -y --no-wait; fails 3 withdrawn at third fleet order pause 20 -y
             test $(at third fleet audit --export whole.jsonl -o name | wc -l) -gt 768; qb fleet audit --file whole.jsonl >/dev/null
             at third fleet order list -o name | grep -x 20; qb fleet audit --file first/fleets/acme/log.jsonl >/dev/null
+            # A copy that has changed since it was verified is verified again.
+            cp third/fleets/acme/log.jsonl intact.jsonl; sed -i -E '$ s/"sig":"..../"sig":"AAAA/' third/fleets/acme/log.jsonl
+            fails 1 'is damaged' at third fleet show; cp intact.jsonl third/fleets/acme/log.jsonl
             # A computer of release 0.3 has the whole log in this file.
             cp whole.jsonl first/fleets/acme/log.jsonl; at first fleet show; test $(wc -l <first/fleets/acme/log.jsonl) -lt 220
             # An owner does not go on from a pipeline's word.

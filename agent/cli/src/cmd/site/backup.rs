@@ -4,9 +4,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
+use qb_model::Name;
+use qb_model::attest::Verifier;
 use qb_model::backup::{self, Backup, MAX_BYTES};
 use qb_model::state::SiteState;
-use qb_model::{Name, SiteId};
 use tokio::time::Instant;
 
 use crate::context::Ctx;
@@ -49,7 +50,6 @@ pub struct BackupArgs {
 /// The site cannot be reached, the backup is invalid, or the file cannot be written.
 pub async fn run(ctx: &Ctx, args: &BackupArgs) -> Result<(), CliError> {
     let session = ctx.session().await?;
-    let site = session.site.config.id;
     let clock = ctx.out.clock();
     let path = args.file.clone().unwrap_or_else(|| default_name(&session.site.name, &clock));
     if path.symlink_metadata().is_ok() {
@@ -58,7 +58,8 @@ pub async fn run(ctx: &Ctx, args: &BackupArgs) -> Result<(), CliError> {
         );
     }
     let passphrase = ctx.passphrases.for_backup(args.no_passphrase)?;
-    let taken = newest(&session).await?;
+    let mut verifier = session.source().verifier();
+    let taken = newest(&session, &mut verifier).await?;
     let content = match &passphrase {
         Some(passphrase) => sealed::seal(&taken, passphrase)?,
         None => taken.to_vec(),
@@ -69,7 +70,7 @@ pub async fn run(ctx: &Ctx, args: &BackupArgs) -> Result<(), CliError> {
         Some(passphrase) => sealed::open(&read, || Ok(passphrase.clone()))?.to_vec(),
         None => read,
     };
-    let backup = verify(site, &read).map_err(|e| {
+    let backup = verify(&mut verifier, &read).map_err(|e| {
         CliError::failed(format!("{} was written, but cannot be read again: {}", path.display(), e.text))
     })?;
     print_result(ctx, &path, &backup, content.len() as u64, passphrase.is_some())
@@ -77,13 +78,13 @@ pub async fn run(ctx: &Ctx, args: &BackupArgs) -> Result<(), CliError> {
 
 /// A backup with everything that the site had decided when the command began. Voters sign the state every half minute:
 /// one that they signed before would lack the last changes.
-async fn newest(session: &Session<'_>) -> Result<Bytes, CliError> {
+async fn newest(session: &Session<'_>, verifier: &mut Verifier) -> Result<Bytes, CliError> {
     let head = session.api.head().await?;
     let (started, mut has_hinted) = (Instant::now(), false);
     loop {
         let taken = session.api.backup().await?;
         // Verified before anything is written, since a node could return anything.
-        let signed = verify(session.site.config.id, &taken)?.state.chain_head().0;
+        let signed = verify(verifier, &taken)?.state.chain_head().0;
         if signed >= head.index || session.ctx.globals.no_wait {
             return Ok(taken);
         }
@@ -108,8 +109,8 @@ fn default_name(site: &Name, clock: &Clock) -> PathBuf {
     PathBuf::from(format!("{site}-{}.backup", clock.stamp()))
 }
 
-pub(super) fn verify(site: SiteId, bytes: &[u8]) -> Result<Backup, CliError> {
-    backup::read(site, bytes).map_err(|e| CliError::refused(sentence(&e.to_string())))
+pub(super) fn verify(verifier: &mut Verifier, bytes: &[u8]) -> Result<Backup, CliError> {
+    backup::read_with(verifier, bytes).map_err(|e| CliError::refused(sentence(&e.to_string())))
 }
 
 /// What a backup contains, in words.

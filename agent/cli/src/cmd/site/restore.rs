@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use qb_model::Name;
 use qb_model::action::Action;
+use qb_model::attest::Verifier;
 use qb_model::backup::{Backup, MAX_BYTES};
 use qb_model::state::SiteState;
 use qb_portal::view::{Head, RestoreView};
@@ -65,7 +66,7 @@ pub async fn restore(ctx: &Ctx, args: &RestoreArgs) -> Result<(), CliError> {
     } else {
         file
     };
-    let backup = verify(current.config.id, &content)?;
+    let backup = verify(&mut Verifier::new(current.config.id), &content)?;
     let mut session = ctx.session().await?;
     let mut view = session.api.send_backup(content.into()).await?;
     if view.backup != backup.digest {

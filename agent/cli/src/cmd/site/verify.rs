@@ -1,7 +1,7 @@
 //! `qb site verify`: checks that all doors show the same state, signed by a majority of the voters.
 
 use futures::future::join_all;
-use qb_model::attest::{Differ, Verdict};
+use qb_model::attest::{Differ, Verdict, Verifier};
 use qb_model::{Digest, Millis, SiteId};
 
 use crate::context::Ctx;
@@ -108,14 +108,15 @@ pub async fn run(ctx: &Ctx) -> Result<Exit, CliError> {
             let name = door.to_string();
             let shown =
                 async { ctx.session_at(current.clone(), vec![door]).await?.api.attestation().await }.await;
-            let shown = match shown {
-                Ok(document) => read(site, &document),
-                Err(error) => DoorState::Unavailable(error.text.trim_end_matches('.').to_owned()),
-            };
             (name, shown)
         }
     });
-    let doors = join_all(asks).await;
+    let mut verifier = Verifier::new(site);
+    let answers = join_all(asks).await.into_iter();
+    let doors = Vec::from_iter(answers.map(|(name, shown)| match shown {
+        Ok(document) => (name, read(&mut verifier, &document)),
+        Err(error) => (name, DoorState::Unavailable(error.text.trim_end_matches('.').to_owned())),
+    }));
     let path = ctx.paths.memory(&current.name);
     let mut memory = Memory::load(&path)?;
     let clock = ctx.out.clock();

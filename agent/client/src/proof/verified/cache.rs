@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use qb_model::NodeId;
+use qb_model::attest::Verifier;
 use qb_model::charter::Charter;
 use qb_model::proofs::verified::VerifiedSite;
 use serde::{Deserialize, Serialize};
@@ -47,9 +48,17 @@ impl Cache {
 impl Source<'_> {
     /// The site's nodes when this computer last verified it; none if it never has.
     pub fn cached_nodes(&self) -> Option<BTreeSet<NodeId>> {
-        let (charter, file) = (self.ctx.charter(self.site).ok(), self.ctx.paths.verified(&self.site.name));
-        let cache = charter.and_then(|charter| Cache::load(&file, &charter));
-        cache.map(|cache| cache.site.nodes.into_keys().collect())
+        self.cached().map(|cache| cache.site.nodes.into_keys().collect())
+    }
+
+    /// A verifier that starts from the trust log that this computer has verified.
+    pub fn verifier(&self) -> Verifier {
+        let known = self.cached().map(|cache| Verifier::knowing(cache.site.trust));
+        known.unwrap_or_else(|| Verifier::new(self.site.config.id))
+    }
+
+    fn cached(&self) -> Option<Cache> {
+        Cache::load(&self.ctx.paths.verified(&self.site.name), &self.ctx.charter(self.site).ok()?)
     }
 }
 

@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use qb_model::NodeId;
-use qb_model::attest::{Attestation, Attested};
+use qb_model::attest::{Attestation, Attested, Verifier};
 use qb_model::audit::{ChainBreak, ChainFault};
 use qb_model::backup;
 use qb_model::chain::AuditRecord;
-use qb_model::charter::Charter;
 use qb_model::limits::ATTESTATION_BYTES;
 use qb_model::proofs::verified::VerifiedSite;
-use qb_model::trust::{TrustState, replay_log};
+use qb_model::trust::TrustState;
 use qb_portal::limits::AUDIT_RECORDS;
 use qb_portal::paths;
 use qb_portal::view::{AuditExport, Head};
@@ -119,8 +118,8 @@ pub(super) fn invalid(why: impl std::fmt::Display) -> Error {
 }
 
 /// The trust log that comes with a checkpoint. It is complete even where the audit log is not.
-fn trust_in(document: Option<&Attestation>, charter: &Charter) -> Option<TrustState> {
-    replay_log(charter, &document?.decode().ok()?.trust).ok()
+fn trust_in(document: Option<&Attestation>, verifier: &Verifier) -> Option<TrustState> {
+    verifier.trust_of(&document?.decode().ok()?).ok()
 }
 
 impl Source<'_> {
@@ -138,14 +137,14 @@ impl Source<'_> {
         let trusted = cached.site.trust.clone();
         let seen = Memory::load(&known)?.head;
         let document = self.client.get_bounded(&paths::attestation(&self.id()), ATTESTATION_BYTES).await;
-        let (checkpoint, warning) = attestation::check_for_signing(self, &document)?;
-        let door_trust = || trust_in(document.as_ref().ok(), &charter);
+        let mut verifier = Verifier::knowing(trusted.clone());
+        let (checkpoint, warning) = attestation::check_for_signing(self, &mut verifier, &document)?;
 
         let mut progress = Progress::new(cached, checkpoint.as_ref());
         let mut read = self.read(&mut progress).await;
         // Only a recovery or a restore, which owners sign, may take records away.
         if matches!(read, Err(Stop::Shorter | Stop::Forked))
-            && door_trust().is_some_and(|t| t.epoch() > epoch)
+            && trust_in(document.as_ref().ok(), &verifier).is_some_and(|t| t.epoch() > epoch)
         {
             progress = Progress::new(Cache::empty(&charter), checkpoint.as_ref());
             read = self.read(&mut progress).await;
@@ -153,7 +152,8 @@ impl Source<'_> {
                 read = Err(Stop::Forked);
             }
         }
-        read = self.add_state(&mut progress, read, need, checkpoint.as_ref()).await;
+        read = self.add_state(&mut progress, read, need, checkpoint.as_ref(), &mut verifier).await;
+        let door_trust = || trust_in(document.as_ref().ok(), &verifier);
         if progress.latest.revives_key_of(&trusted) {
             let remedy = format!(
                 "ask an owner; only if they restored the site with that key, delete {}",
@@ -269,6 +269,7 @@ impl Source<'_> {
         read: Result<(), Stop>,
         need: Need,
         shown: Option<&Attested>,
+        verifier: &mut Verifier,
     ) -> Result<(), Stop> {
         let is_trimmed = matches!(read, Err(Stop::Trimmed));
         let is_useful =
@@ -295,7 +296,7 @@ impl Source<'_> {
             }
         };
         let (state, signed) =
-            backup::read_state(self.site.config.id, &bytes).map_err(|e| Stop::Invalid(invalid(e)))?;
+            backup::read_state_with(verifier, &bytes).map_err(|e| Stop::Invalid(invalid(e)))?;
         if shown.is_some_and(|shown| !shown.vouches_for(&signed)) {
             // A relay's copy can be from before a change of voters. That must not stand in the way of a revocation.
             if self.client.door().relay().is_some() && need != Need::Members {
@@ -306,7 +307,8 @@ impl Source<'_> {
             let remedy = "if the voters have just changed, repeat the command; otherwise run: qb site verify";
             return Err(Stop::Invalid(Error::refused(text).remedy(remedy)));
         }
-        let mut site = VerifiedSite::from_state(&state).map_err(|e| Stop::Invalid(invalid(e)))?;
+        let mut site =
+            VerifiedSite::from_state_with(verifier, &state).map_err(|e| Stop::Invalid(invalid(e)))?;
         let (checkpoint, old) = ((signed.epoch, signed.index), &progress.confirmed);
         if checkpoint < old.checkpoint {
             return read;

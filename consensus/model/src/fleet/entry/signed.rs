@@ -5,6 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::{Body, Entry, FleetError};
 use crate::basics::ids::{Digest, PublicKey};
+use crate::basics::json;
 use crate::basics::limits::{FLEET_PROPOSAL_ENTRIES, LIFETIME_MANY_MS};
 use crate::fleet::step::Order;
 use crate::orders::action::FleetHead;
@@ -38,16 +39,26 @@ impl SignedEntry {
     /// # Errors
     /// As there.
     pub fn from_envelope(envelope: Envelope) -> Result<Self, FleetError> {
+        Self::read(envelope, Entry::parse)
+    }
+
+    /// Reads an entry that [`Self::parse`] has accepted before, without checking its form and its keys again.
+    pub(crate) fn skim(bytes: &[u8]) -> Result<Self, FleetError> {
+        let envelope = Envelope::skim(bytes).ok_or_else(|| FleetError::malformed("it is not an envelope"))?;
+        Self::read(envelope, |payload| json::from_slice(payload).map_err(FleetError::malformed))
+    }
+
+    fn read(envelope: Envelope, parse: fn(&[u8]) -> Result<Entry, FleetError>) -> Result<Self, FleetError> {
         if envelope.purpose() != Purpose::FleetEntry {
             return Err(FleetError::Malformed(format!("the envelope holds {}", envelope.purpose())));
         }
-        let (entry, digest) = (Entry::parse(envelope.payload())?, envelope.digest());
+        let (entry, digest) = (parse(envelope.payload())?, envelope.digest());
         let Body::Approved { payload } = &entry.body else {
             let proposed = FleetHead { seq: entry.seq, digest };
             return Ok(Self { entry, envelope, digest, proposed, approved: None });
         };
         let payload = STANDARD.decode(payload).map_err(FleetError::malformed)?;
-        let inner = Entry::parse(&payload)?;
+        let inner = parse(&payload)?;
         if inner.fleet != entry.fleet {
             return Err(FleetError::OtherFleet);
         }

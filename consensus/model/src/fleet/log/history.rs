@@ -26,6 +26,25 @@ impl FleetLog {
         Ok(log)
     }
 
+    /// Like [`Self::resume`], for exactly the entries of a log that the caller has verified. **No signature is verified again**,
+    /// so the caller must be sure that they have not changed.
+    ///
+    /// # Errors
+    /// The log is empty or of another fleet, or an entry is not well-formed.
+    pub fn retrace(
+        id: Digest,
+        entries: impl IntoIterator<Item = impl AsRef<[u8]>>,
+    ) -> Result<Self, FleetError> {
+        let mut entries = entries.into_iter();
+        let mut log = Self::replay(id, entries.next())?;
+        for entry in entries {
+            let (signed, mut chain) = (SignedEntry::skim(entry.as_ref())?, log.chain.clone());
+            chain.retrace(&log.people, &signed);
+            log.apply(chain, signed)?;
+        }
+        Ok(log)
+    }
+
     /// Like [`Self::append`], but archived entries may lie between the head and this one. See [`Self::resume`].
     ///
     /// # Errors

@@ -5,7 +5,7 @@ use crate::basics::ids::Millis;
 use crate::fleet::derive::{check_implied, order_of};
 use crate::fleet::entry::{FleetError, SignedEntry};
 use crate::fleet::step::Step;
-use crate::judgement::trust::{Signatory, TrustState};
+use crate::judgement::trust::{Signatory, TrustEntry, TrustState};
 use crate::orders::action::Action;
 use crate::orders::intent::Intent;
 use crate::orders::validate::{ValueError, ensure};
@@ -47,10 +47,7 @@ pub(super) fn refusal(rule: &str) -> Refusal {
 /// other change of the policy, so a repetition is recognized by the id.
 fn check_policy(step: Step, intent: &Intent, trust: &TrustState) -> Result<(), ValueError> {
     let Step::SetPolicy(changes) = step else { return Ok(()) };
-    let mut logged = trust
-        .log()
-        .iter()
-        .filter_map(|entry| Intent::parse(Envelope::parse(&entry.envelope).ok()?.payload()).ok());
+    let mut logged = trust.log().iter().filter_map(TrustEntry::intent);
     if let Some(first) = logged.find(|old| old.id == intent.id && old.anchor.hash == intent.anchor.hash) {
         return ensure(first.action == intent.action, "its step", "was applied before");
     }

@@ -8,9 +8,8 @@ use crate::judgement::trust::{
     Admin, AdminKey, EpochRoot, KeyUse, Publisher, Relay, TrustEntry, TrustState, next_trust_head, required,
 };
 use crate::orders::action::{Action, NewKey, Policy, RevokeReason, Role, apply_order};
-use crate::orders::intent::ObjectRef;
+use crate::orders::intent::{Intent, ObjectRef};
 use crate::orders::outcome::{Reason, refuse};
-use crate::signing::key::check_public_key;
 
 /// Finds uses of a key that the trust state does not know: nodes and join tokens.
 pub(super) type Elsewhere<'a> = &'a dyn Fn(&PublicKey) -> Option<KeyUse>;
@@ -19,6 +18,24 @@ pub(super) type Elsewhere<'a> = &'a dyn Fn(&PublicKey) -> Option<KeyUse>;
 struct Context<'a> {
     log_time: Millis,
     elsewhere: Elsewhere<'a>,
+}
+
+/// An intent whose signers may order it.
+#[derive(Clone, Copy)]
+pub(super) struct Accepted<'a> {
+    pub(super) intent: &'a Intent,
+    pub(super) digest: Digest,
+    /// With the signatures that count.
+    pub(super) envelope: &'a [u8],
+    /// The role of its author.
+    pub(super) role: Role,
+}
+
+impl<'a> From<&'a Verified> for Accepted<'a> {
+    fn from(verified: &'a Verified) -> Self {
+        let (digest, envelope) = (verified.digest(), verified.envelope());
+        Self { intent: verified.intent(), digest, envelope, role: verified.role() }
+    }
 }
 
 impl TrustState {
@@ -36,7 +53,7 @@ impl TrustState {
         log_time: Millis,
         elsewhere: Elsewhere<'_>,
     ) -> Result<Generation, Reason> {
-        self.change(verified, index, log_time, Some(elsewhere))
+        self.change(verified.into(), index, log_time, Some(elsewhere))
     }
 
     /// Applies an action that a log says was applied. It skips the checks that depend on entries which may be dropped, or on
@@ -47,19 +64,19 @@ impl TrustState {
         index: u64,
         log_time: Millis,
     ) -> Result<Generation, Reason> {
-        self.change(verified, index, log_time, None)
+        self.change(verified.into(), index, log_time, None)
     }
 
     /// `elsewhere` is none in a replay.
-    fn change(
+    pub(super) fn change(
         &mut self,
-        verified: &Verified,
+        accepted: Accepted<'_>,
         index: u64,
         log_time: Millis,
         elsewhere: Option<Elsewhere<'_>>,
     ) -> Result<Generation, Reason> {
         let (is_replay, elsewhere) = (elsewhere.is_none(), elsewhere.unwrap_or(&|_| None));
-        let action = &verified.intent().action;
+        let action = &accepted.intent.action;
         let class = required(action);
         let undeclared =
             || Reason::Malformed { what: format!("{} does not change the trust log", class.name) };
@@ -67,19 +84,19 @@ impl TrustState {
             return Err(undeclared());
         }
         if !is_replay {
-            self.has_room(verified)?;
+            self.has_room(accepted)?;
         }
         if let Action::SsoRotate { issuer, keys } = action {
             if !is_replay {
                 self.check_new_rotation(keys, log_time)?;
             }
-            self.rotate(verified, (issuer, keys), index, log_time)?;
+            self.rotate(accepted, (issuer, keys), index, log_time)?;
             return Ok(Generation(self.length()));
         }
-        if verified.intent().fleet_order().is_some() && self.applied_at(&verified.digest()).is_some() {
+        if accepted.intent.fleet_order().is_some() && self.applied_at(&accepted.digest).is_some() {
             return refuse("duplicate", "this step of the fleet order was applied before", "qb audit");
         }
-        let root = self.begins(action, verified.digest())?;
+        let root = self.begins(action, accepted.digest)?;
         let mut next = match action {
             Action::TrustCompact { summary } => self.summarized(summary, is_replay)?,
             _ => self.own_members(),
@@ -100,11 +117,11 @@ impl TrustState {
         let fleet = self.fleet_after(action, index, &mut next)?;
         // Setting the clock must not make new recovery keys valid early.
         next.settle_recovery(action.sets_time().map_or(log_time, |seen| seen.min(log_time)));
-        if class.own && !class.removal && verified.role() < Role::Owner {
-            next.count_own_key(verified.author())?;
+        if class.own && !class.removal && accepted.role < Role::Owner {
+            next.count_own_key(&accepted.intent.by)?;
         }
         next.turn_back_sso(log_time);
-        if self.is_sso_machines(verified.author()) {
+        if self.is_sso_machines(&accepted.intent.by) {
             next.count_sso_update(log_time)?;
         }
         let changed = apply_order!(trust: action, &mut next, Context { log_time, elsewhere });
@@ -113,7 +130,7 @@ impl TrustState {
         next.keeps_owners_with(fleet.as_deref(), action)?;
         self.set_members(next, fleet);
         self.root = root.or(self.root);
-        self.push(verified.digest(), index, log_time, verified.envelope().to_vec());
+        self.push(accepted.digest, index, log_time, accepted.envelope.to_vec());
         if action.sets_time().is_some() {
             self.clocked = self.log.len() as u64;
         }
@@ -315,15 +332,14 @@ impl Members {
         self.former.insert(key, Former { used_as, reason });
     }
 
-    /// Whether a key may be added for this use: a good key, not in use, never used for another thing,
-    /// not compromised.
+    /// Whether a key may be added for this use: not in use, never used for another thing, not compromised. A document
+    /// with a weak key is refused when it is parsed.
     pub(super) fn usable(
         &self,
         key: &PublicKey,
         used_as: KeyUse,
         elsewhere: Elsewhere<'_>,
     ) -> Result<(), Reason> {
-        check_public_key(key).map_err(|e| Reason::WeakKey { what: e.to_string() })?;
         if let Some(used_as) = self.key_use(key).or_else(|| elsewhere(key)) {
             return Err(Reason::KeyInUse { key: *key, used_as });
         }

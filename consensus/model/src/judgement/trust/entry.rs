@@ -10,8 +10,10 @@ use sha2::{Digest as _, Sha256};
 
 use super::state::Members;
 use crate::basics::ids::{Digest, Millis, Name};
+use crate::basics::json;
 use crate::orders::action::{Action, NewKey};
 use crate::orders::intent::Intent;
+use crate::signing::dsse::Purpose;
 use crate::signing::envelope::Envelope;
 
 /// Separates the trust log's hashes from all others.
@@ -58,9 +60,15 @@ impl TrustEntry {
         self.dropped_rotations().map_or(1, u64::from)
     }
 
-    /// What its intent orders; none for other documents and placeholders. Signatures are not checked.
+    /// Its intent; none for other documents and placeholders. Neither signatures nor bounds are checked.
+    pub(crate) fn intent(&self) -> Option<Intent> {
+        let envelope = Envelope::skim(&self.envelope).filter(|read| read.purpose() == Purpose::Intent)?;
+        json::from_slice(envelope.payload()).ok()
+    }
+
+    /// What [`Self::intent`] orders.
     pub(super) fn action(&self) -> Option<Action> {
-        Some(Intent::parse(Envelope::parse(&self.envelope).ok()?.payload()).ok()?.action)
+        Some(self.intent()?.action)
     }
 
     /// The value of `digest` for a placeholder with this text; none for other texts.

@@ -18,6 +18,35 @@ pub(super) fn compacted_at(log: &[TrustEntry]) -> Option<usize> {
     (last..log.len()).find(|at| matches!(log[*at].action(), Some(Action::TrustCompact { .. })))
 }
 
+/// The trust under which earlier records were judged. Asked in ascending order, it reads the log once for all of them.
+#[derive(Debug)]
+pub struct Past<'a> {
+    now: &'a TrustState,
+    then: Option<TrustState>,
+}
+
+impl Past<'_> {
+    /// Like [`TrustState::before`].
+    ///
+    /// # Errors
+    /// The state was not derived from its log.
+    pub fn before(&mut self, index: u64) -> Result<&TrustState, TrustError> {
+        let log = &self.now.log;
+        let end = log.partition_point(|entry| entry.index < index);
+        if end == log.len() {
+            return Ok(self.now);
+        }
+        let mut then = match self.then.take().filter(|then| then.log.len() <= end) {
+            Some(then) => then,
+            None => self.now.at_charter()?,
+        };
+        for (at, entry) in log[..end].iter().enumerate().skip(then.log.len()) {
+            retrace(&mut then, entry).map_err(|why| TrustError { at, index: entry.index, why })?;
+        }
+        Ok(self.then.insert(then))
+    }
+}
+
 impl TrustState {
     /// The number of entries in the site's history, also of dropped ones.
     pub fn length(&self) -> u64 {
@@ -48,21 +77,17 @@ impl TrustState {
     }
 
     /// The trust under which the audit record with this index was judged. If entries were dropped, it knows only the signers
-    /// of orders that were in force then. Use it to verify signatures: its log is not complete.
+    /// of orders that were in force then.
     ///
     /// # Errors
     /// This state was not derived from its log.
     pub fn before(&self, index: u64) -> Result<Self, TrustError> {
-        let end = self.log.partition_point(|entry| entry.index < index);
-        let mut trust = self.at_charter()?;
-        for (at, entry) in self.log[..end].iter().enumerate() {
-            if at + 1 < end && self.is_rotation(at) && self.is_rotation(at + 1) {
-                trust.head = self.head_after(at);
-            } else {
-                retrace(&mut trust, entry).map_err(|why| TrustError { at, index: entry.index, why })?;
-            }
-        }
-        Ok(trust)
+        self.past().before(index).cloned()
+    }
+
+    /// A reader of the trust of earlier times, for several records.
+    pub fn past(&self) -> Past<'_> {
+        Past { now: self, then: None }
     }
 
     fn at_charter(&self) -> Result<Self, TrustError> {

@@ -1,10 +1,11 @@
 //! The replay of a trust log: one entry per applied action on trust, chained by hashes.
 
+use super::change::Accepted;
 use super::history::compacted_at;
 use crate::fleet::entry::{FleetError, SignedEntry};
 use crate::judgement::judge::{LoggedError, verify_logged};
 use crate::judgement::trust::{RecoverError, Recovered, TrustEntry, TrustState};
-use crate::orders::action::Action;
+use crate::orders::action::{Action, Role};
 use crate::orders::charter::Charter;
 use crate::orders::intent::Intent;
 use crate::orders::outcome::Reason;
@@ -53,25 +54,62 @@ pub enum TrustFault {
 }
 
 /// Derives the trust state from a charter and a log, verifying every entry under the state before it.
-/// Used when a snapshot is installed, and by whoever acts on assignments.
 ///
 /// # Errors
 /// The first entry that does not follow.
 pub fn replay_log(charter: &Charter, entries: &[TrustEntry]) -> Result<TrustState, TrustError> {
-    replay_log_with(charter, entries, |_, _| ())
+    replay_log_with(charter, entries, &[], |_, _| ())
+}
+
+/// Derives the trust state from a log that this program verified before it stored it. No signature is verified again.
+///
+/// # Errors
+/// The first entry that does not follow.
+pub fn retrace_log(charter: &Charter, entries: &[TrustEntry]) -> Result<TrustState, TrustError> {
+    replay_log_with(charter, entries, entries, |_, _| ())
+}
+
+/// [`replay_log`] for a reader who has verified `known`. What both logs begin with is not verified again.
+///
+/// # Errors
+/// The first entry that does not follow.
+pub fn replay_log_after(
+    charter: &Charter,
+    entries: &[TrustEntry],
+    known: &TrustState,
+) -> Result<TrustState, TrustError> {
+    if known.site() != charter.site_id() {
+        return replay_log(charter, entries);
+    }
+    if entries.starts_with(known.log()) {
+        return walk(known.clone(), entries, known.log().len(), |_, _| ());
+    }
+    replay_log_with(charter, entries, known.log(), |_, _| ())
 }
 
 /// [`replay_log`], which shows `visit` each entry with the trust before it. That trust is proved only if the replay succeeds.
+/// `verified` is a log of this charter whose signatures were verified.
 pub(crate) fn replay_log_with(
     charter: &Charter,
     entries: &[TrustEntry],
+    verified: &[TrustEntry],
+    visit: impl FnMut(&TrustState, &TrustEntry),
+) -> Result<TrustState, TrustError> {
+    let shared = entries.iter().zip(verified).take_while(|(entry, known)| entry == known).count();
+    walk(TrustState::from_charter(charter), entries, shared, visit)
+}
+
+/// Applies the entries that `trust` lacks. The first `verified` ones of the log were verified before.
+fn walk(
+    mut trust: TrustState,
+    entries: &[TrustEntry],
+    verified: usize,
     mut visit: impl FnMut(&TrustState, &TrustEntry),
 ) -> Result<TrustState, TrustError> {
-    let mut trust = TrustState::from_charter(charter);
-    for (at, entry) in entries.iter().enumerate() {
+    for (at, entry) in entries.iter().enumerate().skip(trust.log().len()) {
         visit(&trust, entry);
-        let fail = |why| TrustError { at, index: entry.index, why };
-        retrace(&mut trust, entry).map_err(fail)?;
+        let apply = if at < verified || entry.is_placeholder() { retrace } else { step };
+        apply(&mut trust, entry).map_err(|why| TrustError { at, index: entry.index, why })?;
     }
     let change =
         entries.iter().rposition(TrustEntry::is_dropped_change).filter(|_| compacted_at(entries).is_none());
@@ -82,15 +120,27 @@ pub(crate) fn replay_log_with(
     }
 }
 
-/// Like [`step`], but it also takes placeholders. Use it only for a log that [`replay_log`] has accepted: until the
-/// compaction that follows them, nothing proves what they stand for, and the trust lacks the list of revoked keys.
+/// Applies the next entry of a log that [`replay_log`] has accepted, **without verifying its signatures**. It also takes
+/// placeholders: until the compaction that follows them, the trust lacks the list of revoked keys.
 ///
 /// # Errors
 /// The entry does not follow. The trust is unchanged.
 pub fn retrace(trust: &mut TrustState, entry: &TrustEntry) -> Result<(), TrustFault> {
-    if !entry.is_placeholder() {
-        return step(trust, entry);
+    if entry.is_placeholder() {
+        return skip(trust, entry);
     }
+    let Some(intent) = entry.intent() else { return step(trust, entry) };
+    if entry.parent != trust.head() {
+        return Err(TrustFault::Parent);
+    }
+    let role = trust.admins().get(&intent.by).map_or(Role::Viewer, |author| author.role);
+    let accepted = Accepted { intent: &intent, digest: entry.digest, envelope: &entry.envelope, role };
+    trust.change(accepted, entry.index, entry.log_time, None)?;
+    Ok(())
+}
+
+/// Applies a placeholder.
+fn skip(trust: &mut TrustState, entry: &TrustEntry) -> Result<(), TrustFault> {
     if entry.parent != trust.head() {
         return Err(TrustFault::Parent);
     }

@@ -45,8 +45,11 @@ pub use authority::{Authority, Shortfall, Signatory, authority, takes_many};
 pub(crate) use authority::{counts, is_own};
 pub(crate) use compaction::{InUse, signing_keys};
 pub use entry::{TrustEntry, has_head, next_trust_head, reaches};
+pub use history::Past;
 pub(crate) use log::replay_log_with;
-pub use log::{TrustError, TrustFault, may_turn_time, replay_log, retrace, step};
+pub use log::{
+    TrustError, TrustFault, may_turn_time, replay_log, replay_log_after, retrace, retrace_log, step,
+};
 pub use membership::Membership;
 pub use people::{Chain, People};
 pub use recovery::{RecoverError, Recovered};

@@ -1,8 +1,8 @@
 //! How much a trust log holds. Only new changes are checked, since a replay does not see what was dropped at that time.
 
+use super::change::Accepted;
 use super::{TrustEntry, TrustState, is_own, required};
 use crate::basics::limits::{ENVELOPE_BYTES, OWN_ENTRY_BYTES, TRUST_BYTES, TRUST_ENTRIES, TRUST_ENTRY_BYTES};
-use crate::judgement::judge::Verified;
 use crate::orders::action::Action;
 use crate::orders::outcome::{FULL_TRUST_LOG, Reason, refuse};
 
@@ -30,13 +30,13 @@ impl TrustState {
 
     /// Whether the log has room for one more change. Removals, recoveries, locks, rotations and compactions always have room. Changes of admins to
     /// their own keys need one signer only, and machines sign `sso.keys` alone, so these may use half of the log at most.
-    pub(super) fn has_room(&self, verified: &Verified) -> Result<(), Reason> {
-        let (action, size) = (&verified.intent().action, verified.envelope().len());
-        let own = is_own(verified.intent());
+    pub(super) fn has_room(&self, accepted: Accepted<'_>) -> Result<(), Reason> {
+        let (action, size) = (&accepted.intent.action, accepted.envelope.len());
+        let own = is_own(accepted.intent);
         let (most, share) = if own { (OWN_ENTRY_BYTES, 2) } else { (TRUST_ENTRY_BYTES, 1) };
-        let share = if self.is_sso_machines(verified.author()) { 2 } else { share };
+        let share = if self.is_sso_machines(&accepted.intent.by) { 2 } else { share };
         // A derived intent carries its whole fleet order.
-        let most = if verified.intent().fleet_order().is_some() { ENVELOPE_BYTES } else { most };
+        let most = if accepted.intent.fleet_order().is_some() { ENVELOPE_BYTES } else { most };
         if size > most {
             return refuse(
                 "too_large",

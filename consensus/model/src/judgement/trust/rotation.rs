@@ -5,11 +5,11 @@
 
 use std::collections::BTreeSet;
 
+use super::change::Accepted;
 use super::entry::{reaches, rotated};
 use super::{TrustEntry, TrustState};
 use crate::basics::ids::{Digest, Millis};
 use crate::basics::limits::{DAY_MS, SSO_KEY_UPDATES};
-use crate::judgement::judge::Verified;
 use crate::orders::action::{Action, SsoKey};
 use crate::orders::intent::Expect;
 use crate::orders::outcome::{Reason, refuse};
@@ -18,13 +18,13 @@ impl TrustState {
     /// Applies an `sso.rotate`.
     pub(super) fn rotate(
         &mut self,
-        verified: &Verified,
+        accepted: Accepted<'_>,
         (issuer, keys): (&str, &[SsoKey]),
         index: u64,
         log_time: Millis,
     ) -> Result<(), Reason> {
         let sso = self.members.sso_of(issuer)?;
-        if !verified.intent().expect.contains(&Expect::Trust { hash: self.head }) {
+        if !accepted.intent.expect.contains(&Expect::Trust { hash: self.head }) {
             return refuse(
                 "conflict",
                 "the trust log has changed since these keys were signed",
@@ -32,7 +32,7 @@ impl TrustState {
             );
         }
         sso.keys = keys.to_vec();
-        let (parent, digest, envelope) = (self.head, verified.digest(), verified.envelope().to_vec());
+        let (parent, digest, envelope) = (self.head, accepted.digest, accepted.envelope.to_vec());
         self.append(TrustEntry { parent, digest, index, log_time, envelope }, rotated(&parent, 1));
         Ok(())
     }

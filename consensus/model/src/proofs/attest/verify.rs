@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::voters::Ballot;
 use super::{CitedEnvelope, Link, Proof, SignedBody, Unverified, VoterSet};
 use crate::basics::ids::{Digest, Millis, NodeId, SiteId};
-use crate::judgement::trust::{TrustState, reaches, replay_log};
+use crate::judgement::trust::{TrustState, reaches, replay_log, replay_log_after};
 use crate::orders::action::Action;
 use crate::orders::charter::Charter;
 use crate::orders::intent::Intent;
@@ -73,8 +73,11 @@ pub fn chain(
     let is_dropped = founding.is_empty() && trust.root().is_some();
     let mut known = if is_dropped { BTreeSet::new() } else { founders(trust, founding)? };
     known.extend(trust.root().map(|root| root.node));
+    let (mut roster, mut past) = (Vec::from_iter(roster), trust.past());
+    roster.sort_by_key(|cited| cited.index);
     for cited in roster {
-        known.extend(let_in(trust, cited).map_err(Unverified::Trust)?);
+        let then = past.before(cited.index).map_err(|e| Unverified::Trust(e.to_string()))?;
+        known.extend(let_in(then, cited).map_err(Unverified::Trust)?);
     }
     match set.nodes.iter().find(|n| !known.contains(n)) {
         Some(stranger) => Err(Unverified::Stranger(*stranger)),
@@ -124,10 +127,7 @@ fn read_intent(trust: &TrustState, cited: &CitedEnvelope) -> Result<Intent, Stri
 /// # Errors
 /// The first thing that does not stand.
 pub fn verify(site: SiteId, proof: &Proof) -> Result<Attested, Unverified> {
-    let trust = verify_trust(site, proof)?;
-    let signed = proof.checkpoint.as_ref().ok_or(Unverified::None)?;
-    let founding = proof.founding.as_ref().ok_or(Unverified::None)?;
-    verify_checkpoint(&trust, chain(&trust, founding, &proof.roster, &proof.voters)?, signed)
+    Verifier::new(site).verify(proof)
 }
 
 /// The first step of [`verify`]: the charter and the trust log.
@@ -135,11 +135,83 @@ pub fn verify(site: SiteId, proof: &Proof) -> Result<Attested, Unverified> {
 /// # Errors
 /// One of them is invalid, or belongs to another site.
 pub fn verify_trust(site: SiteId, proof: &Proof) -> Result<TrustState, Unverified> {
-    let charter = Charter::verify(&proof.charter).map_err(|e| Unverified::Charter(e.to_string()))?;
-    if charter.site_id() != site {
-        return Err(Unverified::Site { found: charter.site_id(), expected: site });
+    Verifier::new(site).trust_of(proof)
+}
+
+/// Verifies the proofs of one site, and keeps the last trust log that it has verified. Of a further proof it verifies only
+/// the entries that differ, so the cost does not grow with the site's age.
+#[derive(Debug, Clone)]
+pub struct Verifier {
+    site: SiteId,
+    trust: Option<TrustState>,
+    /// The voters that were proved under exactly that trust.
+    voters: Option<ProvedVoters>,
+}
+
+#[derive(Debug, Clone)]
+struct ProvedVoters {
+    founding: Vec<u8>,
+    roster: Vec<CitedEnvelope>,
+    links: Vec<Link>,
+    set: VoterSet,
+}
+
+impl Verifier {
+    /// One that knows only the pinned site.
+    pub fn new(site: SiteId) -> Self {
+        Self { site, trust: None, voters: None }
     }
-    replay_log(&charter, &proof.trust).map_err(|e| Unverified::Trust(e.to_string()))
+
+    /// One that starts from a trust log that the caller has verified. A proof need not continue that log.
+    pub fn knowing(trust: TrustState) -> Self {
+        Self { site: trust.site(), trust: Some(trust), voters: None }
+    }
+
+    /// The last trust log that it has verified, or was given.
+    pub fn trust(&self) -> Option<&TrustState> {
+        self.trust.as_ref()
+    }
+
+    /// Like [`verify_trust`].
+    ///
+    /// # Errors
+    /// The charter or the trust log is invalid, or belongs to another site.
+    pub fn trust_of(&self, proof: &Proof) -> Result<TrustState, Unverified> {
+        let charter = Charter::verify(&proof.charter).map_err(|e| Unverified::Charter(e.to_string()))?;
+        if charter.site_id() != self.site {
+            return Err(Unverified::Site { found: charter.site_id(), expected: self.site });
+        }
+        let replayed = match &self.trust {
+            Some(known) => replay_log_after(&charter, &proof.trust, known),
+            None => replay_log(&charter, &proof.trust),
+        };
+        replayed.map_err(|e| Unverified::Trust(e.to_string()))
+    }
+
+    /// Like [`verify`].
+    ///
+    /// # Errors
+    /// The first thing that does not stand.
+    pub fn verify(&mut self, proof: &Proof) -> Result<Attested, Unverified> {
+        let trust = self.trust_of(proof)?;
+        let is_same_log = self.trust.as_ref().is_some_and(|known| known.log() == trust.log());
+        let (proved, trust) = (self.voters.take().filter(|_| is_same_log), self.trust.insert(trust));
+        let signed = proof.checkpoint.as_ref().ok_or(Unverified::None)?;
+        let founding = proof.founding.as_ref().ok_or(Unverified::None)?;
+        let is_same = |old: &ProvedVoters| {
+            old.founding == *founding && old.roster == proof.roster && old.links == proof.voters
+        };
+        let proved = match proved.filter(is_same) {
+            Some(proved) => proved,
+            None => ProvedVoters {
+                set: chain(trust, founding, &proof.roster, &proof.voters)?,
+                founding: founding.clone(),
+                roster: proof.roster.clone(),
+                links: proof.voters.clone(),
+            },
+        };
+        verify_checkpoint(trust, self.voters.insert(proved).set.clone(), signed)
+    }
 }
 
 /// The last step of [`verify`], for a reader who keeps the results of [`verify_trust`] and [`chain`] while only the

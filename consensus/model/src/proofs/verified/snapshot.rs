@@ -10,10 +10,11 @@ use crate::judgement::chain::Head;
 use crate::judgement::cited::Citation;
 use crate::judgement::judge::verify_logged;
 use crate::judgement::token::Entry;
-use crate::judgement::trust::{self, TrustState};
+use crate::judgement::trust::{self, TrustEntry, TrustState, replay_log_with};
 use crate::orders::charter::Charter;
 use crate::orders::fields::ObjectId;
 use crate::orders::intent::ObjectRef;
+use crate::proofs::attest::Verifier;
 use crate::site::state::{NodePhase, SiteState, SnapshotError};
 
 /// The verified intents of a state. An entry by a join token stands for the intent that minted the token.
@@ -21,9 +22,10 @@ struct Orders(BTreeMap<Digest, SignedOrder>);
 
 impl Orders {
     /// Verifies each intent under the trust of its time, and returns them with the trust that the whole log leads to.
-    fn verify(state: &SiteState) -> Result<(Self, TrustState), SnapshotError> {
+    /// `known` is a trust log of this site whose signatures were verified.
+    fn verify(state: &SiteState, known: &[TrustEntry]) -> Result<(Self, TrustState), SnapshotError> {
         let invalid = |why: &dyn std::fmt::Display| SnapshotError::Trust(why.to_string());
-        let mut trust = TrustState::from_charter(&Charter::verify(state.charter()).map_err(|e| invalid(&e))?);
+        let charter = Charter::verify(state.charter()).map_err(|e| invalid(&e))?;
         let mut envelopes = Vec::new();
         for (digest, live) in state.intents() {
             envelopes.push(match Entry::open(&live.envelope) {
@@ -37,17 +39,23 @@ impl Orders {
             envelopes.push((proposal.index, proposal.since, *digest, proposal.envelope.clone()));
         }
         envelopes.sort_unstable();
-        let (mut log, mut orders) = (state.trust().log().iter().peekable(), BTreeMap::new());
-        for (index, at, digest, envelope) in envelopes {
-            while let Some(entry) = log.next_if(|entry| entry.index < index) {
-                trust::retrace(&mut trust, entry).map_err(|e| invalid(&e))?;
+        let (mut envelopes, mut orders) = (envelopes.into_iter().peekable(), Vec::new());
+        let mut verify_up_to = |last: u64, then: &TrustState| {
+            while let Some((index, at, digest, envelope)) = envelopes.next_if(|(index, ..)| *index <= last) {
+                orders.push(verify_logged(then, &envelope, at).map_err(|_| unfounded(index)).map(
+                    |verified| {
+                        let origin = Origin::of(&verified, index, at);
+                        (digest, SignedOrder { origin, action: verified.intent().action.clone() })
+                    },
+                ));
             }
-            let verified = verify_logged(&trust, &envelope, at).map_err(|_| unfounded(index))?;
-            let origin = Origin::of(&verified, index, at);
-            orders.insert(digest, SignedOrder { origin, action: verified.intent().action.clone() });
-        }
-        log.try_for_each(|entry| trust::retrace(&mut trust, entry)).map_err(|e| invalid(&e))?;
-        Ok((Self(orders), trust))
+        };
+        let trust = replay_log_with(&charter, state.trust().log(), known, |then, next| {
+            verify_up_to(next.index, then);
+        });
+        let trust = trust.map_err(|e| invalid(&e))?;
+        verify_up_to(u64::MAX, &trust);
+        Ok((Self(orders.into_iter().collect::<Result<_, _>>()?), trust))
     }
 
     fn get(&self, cites: Citation) -> Result<&SignedOrder, SnapshotError> {
@@ -75,7 +83,16 @@ impl VerifiedSite {
     /// # Errors
     /// Something in the state rests on an intent that is missing or not validly signed.
     pub fn from_state(state: &SiteState) -> Result<Self, SnapshotError> {
-        let (orders, trust) = Orders::verify(state)?;
+        Self::from_state_with(&Verifier::new(state.site()), state)
+    }
+
+    /// The same for a reader who has verified a proof of the site: what its trust log shares with the state's is not verified again.
+    ///
+    /// # Errors
+    /// Something in the state rests on an intent that is missing or not validly signed.
+    pub fn from_state_with(verifier: &Verifier, state: &SiteState) -> Result<Self, SnapshotError> {
+        let known = verifier.trust().filter(|known| known.charter() == state.charter());
+        let (orders, trust) = Orders::verify(state, known.map(TrustState::log).unwrap_or_default())?;
         let mut site = Self::empty(trust);
         let (index, hash) = state.chain_head();
         site.head = Head { index, hash, log_time: state.log_time() };

@@ -291,39 +291,6 @@ impl SiteState {
         wire::plain(self.feature_level, self, head).unwrap_or_default()
     }
 
-    /// Reads a snapshot that comes from elsewhere and checks what a snapshot can be checked for
-    ///: the site, that the trust log replays from the charter and extends the one
-    /// held, that every roster entry and cluster rests on a validly signed intent.
-    pub fn from_snapshot(bytes: &[u8], held: &Self) -> Result<Self, SnapshotError> {
-        let state = Self::from_own_snapshot(bytes)?;
-        if state.site != held.site || state.charter != held.charter {
-            return Err(SnapshotError::OtherSite { found: state.site, expected: held.site });
-        }
-        let charter = Charter::verify(&state.charter).map_err(|e| SnapshotError::Trust(e.to_string()))?;
-        let (replayed, cited) = snapshot::Cited::replay(&charter, &state)?;
-        if replayed != state.trust {
-            return Err(SnapshotError::Trust("admins, policy or publishers differ".into()));
-        }
-        #[cfg(mutant)]
-        if crate::mutant::planted("snapshot-rolls-back") {
-            return Ok(state);
-        }
-        if !state.trust.extends(&held.trust) {
-            return Err(SnapshotError::RollBack);
-        }
-        // A snapshot without one of our tombstones would bring a revoked node back.
-        if held.tombstones.keys().any(|node| !state.tombstones.contains_key(node)) {
-            return Err(SnapshotError::RollBack);
-        }
-        #[cfg(mutant)]
-        if crate::mutant::planted("unfounded-snapshot") {
-            return Ok(state);
-        }
-        state.check_foundations(cited)?;
-        state.check_history()?;
-        Ok(state)
-    }
-
     /// Reads a snapshot that this node wrote itself; its checksum was checked by the caller.
     pub fn from_own_snapshot(bytes: &[u8]) -> Result<Self, SnapshotError> {
         let malformed = |e: String| SnapshotError::Malformed(e);

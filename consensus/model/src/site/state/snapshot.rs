@@ -9,7 +9,7 @@ use crate::basics::ids::{Digest, Name, NodeId};
 use crate::judgement::chain::Head;
 use crate::judgement::judge::verify_author;
 use crate::judgement::token::Entry;
-use crate::judgement::trust::{TrustState, replay_log_with};
+use crate::judgement::trust::{TrustEntry, TrustState, replay_log_with};
 use crate::orders::action::{Action, NodeRole, Placement};
 use crate::orders::charter::Charter;
 use crate::orders::fields::{ObjectId, merge};
@@ -27,11 +27,12 @@ impl<'a> Cited<'a> {
     pub(super) fn replay(
         charter: &Charter,
         state: &'a SiteState,
+        known: &[TrustEntry],
     ) -> Result<(TrustState, Self), SnapshotError> {
         let mut intents = Vec::from_iter(state.intents.iter());
         intents.sort_by_key(|(_, live)| live.cites.index);
         let (mut intents, mut verified) = (intents.into_iter().peekable(), BTreeMap::new());
-        let trust = replay_log_with(charter, state.trust.log(), |then, next| {
+        let trust = replay_log_with(charter, state.trust.log(), known, |then, next| {
             while let Some((digest, live)) = intents.next_if(|(_, live)| live.cites.index <= next.index) {
                 verified.insert(*digest, signed_action(live, then));
             }
@@ -68,6 +69,54 @@ fn signed_action(live: &LiveIntent, trust: &TrustState) -> Option<Action> {
 }
 
 impl SiteState {
+    /// Reads a snapshot that comes from elsewhere. Its trust log must follow from the charter and extend the one of `held`,
+    /// and every node and cluster must rest on a validly signed intent.
+    ///
+    /// # Errors
+    /// The first check that fails.
+    pub fn from_snapshot(bytes: &[u8], held: &Self) -> Result<Self, SnapshotError> {
+        let state = Self::from_own_snapshot(bytes)?;
+        state.check_snapshot(held, held.trust.log())?;
+        Ok(state)
+    }
+
+    /// The same for a snapshot that this node stored. It verified the signatures in the trust log then.
+    ///
+    /// # Errors
+    /// The first check that fails.
+    pub fn from_stored_snapshot(bytes: &[u8], held: &Self) -> Result<Self, SnapshotError> {
+        let state = Self::from_own_snapshot(bytes)?;
+        state.check_snapshot(held, state.trust.log())?;
+        Ok(state)
+    }
+
+    /// The checks of [`Self::from_snapshot`]. `verified` is a trust log of this site whose signatures were verified.
+    pub(crate) fn check_snapshot(&self, held: &Self, verified: &[TrustEntry]) -> Result<(), SnapshotError> {
+        if self.site != held.site || self.charter != held.charter {
+            return Err(SnapshotError::OtherSite { found: self.site, expected: held.site });
+        }
+        let charter = Charter::verify(&self.charter).map_err(|e| SnapshotError::Trust(e.to_string()))?;
+        let (replayed, cited) = Cited::replay(&charter, self, verified)?;
+        if replayed != self.trust {
+            return Err(SnapshotError::Trust("admins, policy or publishers differ".into()));
+        }
+        #[cfg(mutant)]
+        if crate::mutant::planted("snapshot-rolls-back") {
+            return Ok(());
+        }
+        // A snapshot without one of our tombstones would bring a revoked node back.
+        let revives_node = held.tombstones.keys().any(|node| !self.tombstones.contains_key(node));
+        if revives_node || !self.trust.extends(&held.trust) {
+            return Err(SnapshotError::RollBack);
+        }
+        #[cfg(mutant)]
+        if crate::mutant::planted("unfounded-snapshot") {
+            return Ok(());
+        }
+        self.check_foundations(cited)?;
+        self.check_history()
+    }
+
     /// Checks that every node, tombstone, order and cluster rests on a validly signed intent.
     pub(super) fn check_foundations(&self, mut cited: Cited<'_>) -> Result<(), SnapshotError> {
         let unfounded = |what: String| Err(SnapshotError::Unfounded { what });

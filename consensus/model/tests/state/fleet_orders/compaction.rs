@@ -205,7 +205,13 @@ impl Aging {
             }
             15 | 16 => self.new_computer(),
             // The relay is restored from the computer.
-            17 => self.relay = FleetLog::resume(self.relay.id(), bytes(self.reader.entries())).unwrap(),
+            17 => {
+                self.relay = FleetLog::resume(self.relay.id(), bytes(self.reader.entries())).unwrap();
+                assert_eq!(
+                    FleetLog::retrace(self.relay.id(), bytes(self.reader.entries())).unwrap(),
+                    self.relay
+                );
+            }
             18 if number == 0 => self.come_back(),
             _ => self.f.wait(DAY / 24),
         }

@@ -3,7 +3,7 @@
 use qb_model::action::KeyClass;
 use qb_model::ids::Digest;
 use qb_model::limits::AUDIT_LEAST;
-use qb_model::trust::replay_log;
+use qb_model::trust::{replay_log, replay_log_after, retrace_log};
 
 use super::dropping::{assert_accepted, compact, guests_come_and_go, hidden, login, rotate};
 use super::*;
@@ -62,6 +62,11 @@ fn dark_nodes_restores_and_a_lying_door_change_no_rights_across_every_compaction
 
             let trust = site.state.trust();
             dark.iter().for_each(|dark| assert_accepted(&site, dark));
+            assert_eq!(&retrace_log(&charter(), trust.log()).unwrap(), trust, "seed {seed}, round {round}");
+            for known in &dark {
+                let continued = replay_log_after(&charter(), trust.log(), known.trust());
+                assert_eq!(&continued.unwrap(), trust, "seed {seed}, round {round}");
+            }
             if let Ok(shown) = replay_log(&charter(), &hidden(trust.log(), below(trust.log().len()))) {
                 assert_eq!(shown.admins(), trust.admins(), "seed {seed}, round {round}");
             }

@@ -15,7 +15,7 @@ use qb_model::fleet::log::FleetLog;
 use qb_model::fleet::step::{Order, Step};
 use qb_model::outcome::Outcome;
 use qb_model::proofs::verified::VerifiedSite;
-use qb_model::trust::replay_log;
+use qb_model::trust::{replay_log, retrace_log};
 use qb_model::{Generation, Millis, Nonce16};
 
 use crate::support::{HOUR, NOW, OLGA, World, key, name, new_key, recovery};
@@ -121,6 +121,7 @@ impl Fleet {
 /// Asserts that executors, `qb audit verify` and signers derive the same trust as the site.
 fn assert_provable(world: &World) {
     assert_eq!(replay_log(&world.charter, world.trust.log()).unwrap(), world.trust);
+    assert_eq!(retrace_log(&world.charter, world.trust.log()).unwrap(), world.trust);
     assert_eq!(
         verify_chain(world.site(), &world.charter, &world.records).unwrap().trust_head,
         world.trust.head()

@@ -51,12 +51,18 @@ impl Chain {
             return Err(FleetError::Conflict { head: self.head.seq });
         }
         self.check_unused(signed)?;
-        if people.authorize(signed)? > 1 {
+        people.authorize(signed)?;
+        self.retrace(people, signed);
+        Ok(())
+    }
+
+    /// Makes an entry the head that [`Self::advance`] has accepted before, under the same people.
+    pub(crate) fn retrace(&mut self, people: &People, signed: &SignedEntry) {
+        if people.signers_needed(signed.entry()) > 1 {
             self.approved.insert(signed.proposal(), signed.proposed_at());
         }
-        self.approved.retain(|_, at| entry.seq.saturating_sub(*at) <= FLEET_PROPOSAL_ENTRIES);
+        self.approved.retain(|_, at| signed.entry().seq.saturating_sub(*at) <= FLEET_PROPOSAL_ENTRIES);
         self.head = signed.head();
-        Ok(())
     }
 
     /// Continues after an archived entry.
@@ -90,8 +96,8 @@ struct Rights {
 }
 
 impl People {
-    /// Verifies that an entry follows these people and that enough of them have signed it. Returns how many had to.
-    pub(super) fn authorize(&self, signed: &SignedEntry) -> Result<u8, FleetError> {
+    /// Verifies that an entry follows these people and that enough of them have signed it.
+    pub(super) fn authorize(&self, signed: &SignedEntry) -> Result<(), FleetError> {
         let entry = signed.entry();
         if entry.fleet != self.fleet {
             return Err(FleetError::OtherFleet);
@@ -110,7 +116,17 @@ impl People {
             let remedy = "ask its author to run the command again";
             return Err(FleetError::refused("not_pending", "the entry needs no approval", remedy));
         }
-        Ok(need)
+        Ok(())
+    }
+
+    /// How many people, or recovery keys, must sign an entry.
+    fn signers_needed(&self, entry: &Entry) -> u8 {
+        match entry.body {
+            Body::Recover { .. } => {
+                self.recovery(self.time.max(entry.issued_ms)).map_or(1, |keys| keys.threshold)
+            }
+            _ => self.rights(entry).signers,
+        }
     }
 
     /// How many people have signed an entry and may do so, and how many must.
