@@ -105,7 +105,6 @@ pub(super) async fn run(host: &Host, job: &RestoreJob, places: &Places) -> Resul
                 Ok(()) => {
                     let (taken, place) = (utc(snapshot.taken), &restic.place.name);
                     report.lines.append(&mut errors);
-                    // `qb cluster detach --move-volumes-to` reads the time from these words.
                     report.lines.push(format!("The data of {name} as of {taken} was read from {place}."));
                     report.lines.extend(lack(&job.order, snapshot, &all));
                     report.restored.push(snapshot.claim.clone());

@@ -9,7 +9,7 @@ use qb_model::action::{Holder, VolumeRestore};
 use qb_model::assignment::Citation;
 use qb_model::limits::HOUR_MS;
 use qb_model::{Millis, NodeId};
-use qb_portal::view::{NodeVolumesView, VolumeRestoreView};
+use qb_portal::view::{NodeVolumesView, RestoredVolumeView, VolumeRestoreView};
 use qb_targets::restic::{RepositoryName, Server};
 use serde::{Deserialize, Serialize};
 
@@ -147,6 +147,9 @@ impl Volumes {
         let report = exec.volumes(request, work).await.map_err(|e| explain(&e))?;
         view.lines.extend(report.lines);
         view.errors = report.problems;
+        view.restored = (report.restored_as_of.iter())
+            .map(|(claim, taken)| RestoredVolumeView { claim: claim.clone(), taken: *taken })
+            .collect();
         if !view.errors.is_empty() {
             view.errors.extend(
                 names

@@ -84,5 +84,6 @@ pub use standing::{
 };
 pub use token::TokenView;
 pub use volumes::{
-    NodeVolumesView, RepositoryView, VolumeBackupsView, VolumeCopyView, VolumeRestoreView, VolumeView,
+    NodeVolumesView, RepositoryView, RestoredVolumeView, VolumeBackupsView, VolumeCopyView,
+    VolumeRestoreView, VolumeView,
 };

@@ -82,6 +82,20 @@ pub struct VolumeRestoreView {
     pub lines: Vec<String>,
     /// What failed.
     pub errors: Vec<String>,
+    /// The claims whose data was read, each with the time of that data.
+    #[serde(default)]
+    #[schema(required)]
+    pub restored: Vec<RestoredVolumeView>,
+}
+
+/// The backup that a restore has read for one claim.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RestoredVolumeView {
+    /// `NAMESPACE/NAME` of the claim.
+    pub claim: String,
+    /// When that backup began.
+    #[schema(value_type = u64)]
+    pub taken: Millis,
 }
 
 /// The restic repository of one node.

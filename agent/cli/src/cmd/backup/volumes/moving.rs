@@ -6,12 +6,12 @@
 //! ```
 //! A pod with several claims cannot start until all have moved, since no node reaches both the old and the new ones.
 
+use qb_model::Name;
 use qb_model::action::{Action, Role, Standing, VolumeRestore};
 use qb_model::board::SILENT_MS;
 use qb_model::drain::DrainChoices;
 use qb_model::fields::ObjectId;
 use qb_model::limits::HOUR_MS;
-use qb_model::{Millis, Name};
 use qb_portal::view::{NodeState, NodeView, NodeVolumesView};
 use qb_targets::restic::RepositoryName;
 use serde_json::json;
@@ -117,12 +117,6 @@ pub(in crate::cmd) async fn detach_and_move(
             .remedy(format!("start it, or give up what it wrote since its newest backup: {command}")));
     }
     Box::pin(Move { cluster, old, new, nodes: &nodes, choices, is_lost, command }.run(session, args)).await
-}
-
-/// The time of the data that a restore has read, from its lines.
-fn restored_as_of(lines: &[String]) -> Option<Millis> {
-    let time = lines.iter().find_map(|line| line.split_once(" as of ")?.1.split_once(" was read from "))?.0;
-    u64::try_from(time.parse::<jiff::Timestamp>().ok()?.as_millisecond()).ok().map(Millis)
 }
 
 /// Why a node's last backup is not enough to move a claim; none if it is.
@@ -349,10 +343,11 @@ impl Move<'_> {
                 continue;
             };
             session.print_accepted(&view, &clean(&format!("{} is restoring {claim}", self.new.name)));
-            let as_of = restored_as_of(&await_restore(session, &self.new.name, view.digest).await?);
+            let restored = await_restore(session, &self.new.name, view.digest).await?;
+            let as_of = restored.iter().find(|it| it.claim == claim).map(|it| it.taken);
             match last.as_ref().and_then(|node| node.taken) {
-                // The new node refuses this if it can ask the old one. The lines have whole seconds.
-                Some(taken) if as_of.is_none_or(|time| time.plus(1_000) <= taken) => {
+                // The new node refuses this if it can ask the old one.
+                Some(taken) if as_of.is_none_or(|time| time < taken) => {
                     let text = format!(
                         "{claim} has moved, but not with its last backup. {} still has the newer data.",
                         self.old.name
@@ -380,6 +375,7 @@ impl Move<'_> {
 
 #[cfg(test)]
 mod tests {
+    use qb_model::Millis;
     use qb_portal::view::{VolumeCopyView, VolumeView};
 
     use super::*;
@@ -395,12 +391,5 @@ mod tests {
         let node = NodeVolumesView { taken: Some(Millis(2)), volumes, ..NodeVolumesView::default() };
         let is_enough = ["new", "old", "part", "absent"].map(|claim| backup_problem(&node, claim).is_none());
         assert_eq!(is_enough, [true, false, false, false]);
-    }
-
-    #[test]
-    fn a_restore_tells_the_time_of_its_data() {
-        let line = "The data of a/db as of 1970-01-01T00:01:00Z was read from target nas.";
-        let lines = ["This place was not used: node h2".to_owned(), line.to_owned()];
-        assert_eq!((restored_as_of(&lines), restored_as_of(&lines[..1])), (Some(Millis(60_000)), None));
     }
 }

@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use qb_model::action::{Action, VolumeRestore};
 use qb_model::{Digest, HostName, Name, NodeId};
-use qb_portal::view::VolumeRestoreView;
+use qb_portal::view::{RestoredVolumeView, VolumeRestoreView};
 use qb_targets::restic::RepositoryName;
 use zeroize::Zeroizing;
 
@@ -118,12 +118,12 @@ pub(super) async fn run(session: &mut Session<'_>, args: &RestoreArgs) -> Result
     await_restore(session, &node.name, view.digest).await.map(drop)
 }
 
-/// Prints the lines of a node's restore until it has ended, and returns them. Fails if the restore does.
+/// Prints the lines of a node's restore until it has ended, and returns the backups that it has read. Fails if the restore does.
 pub(super) async fn await_restore(
     session: &mut Session<'_>,
     host: &HostName,
     intent: Digest,
-) -> Result<Vec<String>, CliError> {
+) -> Result<Vec<RestoredVolumeView>, CliError> {
     // The result is kept from the last answer, since a node that misses a further question would seem to have no errors.
     let (intent, ended) = (intent.to_string(), std::sync::OnceLock::new());
     until_done(session, WAIT, LIST, async |session: &Session<'_>| {
@@ -133,9 +133,9 @@ pub(super) async fn await_restore(
         Ok((restore.lines.clone(), restore.is_done && ended.set(restore).is_ok()))
     })
     .await?;
-    let VolumeRestoreView { lines, errors, .. } = ended.into_inner().unwrap_or_default();
+    let VolumeRestoreView { restored, errors, .. } = ended.into_inner().unwrap_or_default();
     if errors.is_empty() {
-        return Ok(lines);
+        return Ok(restored);
     }
     let text = sentence(&clean(&format!("the restore failed: {}", errors.join("; "))));
     Err(CliError::failed(text)
