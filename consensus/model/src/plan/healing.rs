@@ -229,22 +229,24 @@ impl<'a> Healing<'a> {
         }
     }
 
-    /// Refuses to replace a worker that has the only volume of a claim: moving that takes a person's key. Otherwise returns
-    /// what the cause must add, since the reports of a very large cluster never name its volumes.
+    /// Refuses to replace a worker that has, or may have, the only volume of a claim: moving that takes a person's key.
+    /// Otherwise returns what the cause must add, since the reports of a very large cluster never name its volumes.
     fn check_volumes(&self, healing: &HealingNode, sick: &NodeRecord) -> Result<&'static str, String> {
         let (name, host) = (&healing.cluster, &sick.host);
         let read = |cluster| why::kubernetes(self.state, self.board, cluster, self.now);
         let Some(health) = self.state.cluster(name).and_then(read) else { return Ok("") };
-        match health.losses.as_ref().and_then(|losses| losses.claims_on(host.as_str())) {
-            Some(claims) if claims.is_empty() => Ok(""),
-            Some(_) => Err(format!(
-                "stays cordoned, since it has local volumes: qb cluster detach {name} {host} --move-volumes-to NODE"
-            )),
-            None => {
-                self.wait(healing.since, VOLUMES_KNOWN_S, "will be replaced")?;
-                Ok(", and may have local volumes, which stay behind")
-            }
-        }
+        let Some(losses) = &health.losses else {
+            self.wait(healing.since, VOLUMES_KNOWN_S, "will be replaced")?;
+            return Ok(", and may have local volumes, which stay behind");
+        };
+        let has = match losses.claims_on(host.as_str()) {
+            Some(claims) if claims.is_empty() => return Ok(""),
+            Some(_) => "has",
+            None => "may have",
+        };
+        Err(format!(
+            "stays cordoned, since it {has} local volumes: qb cluster detach {name} {host} --move-volumes-to NODE"
+        ))
     }
 
     /// The machine that takes a worker's place. Voters come last, as in any attach. Of the others it is the one that

@@ -110,21 +110,23 @@ fn a_worker_is_replaced_by_the_policy_alone_and_a_control_plane_node_never() {
 #[test]
 fn no_local_volume_is_left_behind_without_a_word() {
     use qb_model::board::{KubernetesHealth, LossEffect, Losses, NodeLoss, Upkeep};
-    let losses = |kind: &str, node: &str, more| {
+    let losses = |kind: &str, node: &str, more_have_claims| {
         let effect = LossEffect { kind: kind.into(), about: "pvc shop/data".into(), text: String::new() };
-        Some(Losses { nodes: vec![NodeLoss { node: node.into(), effects: vec![effect], more: 0 }], more })
+        let nodes = vec![NodeLoss { node: node.into(), effects: vec![effect], more: 0 }];
+        Some(Losses { nodes, more: 1, more_have_claims })
     };
     let (own, other) = ("host-103.plant", "host-104.plant");
     for (losses, seconds, expected) in [
-        (losses("local-volume", own, 0), 600, Err("qb cluster detach blue host-103.plant --move-volumes-to")),
-        (losses("local-volume", other, 0), 1, Ok("is silent")),
-        (losses("no-room", own, 0), 1, Ok("is silent")),
-        (None, 1, Err("will be replaced in")),
         (
-            losses("local-volume", other, 1),
+            losses("local-volume", own, false),
             600,
-            Ok("is silent, and may have local volumes, which stay behind"),
+            Err("qb cluster detach blue host-103.plant --move-volumes-to"),
         ),
+        (losses("local-volume", other, false), 1, Ok("is silent")),
+        (losses("no-room", own, false), 1, Ok("is silent")),
+        (None, 1, Err("will be replaced in")),
+        (None, 600, Ok("is silent, and may have local volumes, which stay behind")),
+        (losses("local-volume", other, true), 600, Err("stays cordoned, since it may have local volumes")),
     ] {
         let mut site = healed(4, 1, Some(0));
         step(&mut site, 61, &[103]).unwrap();

@@ -14,6 +14,9 @@ pub struct Losses {
     pub nodes: Vec<NodeLoss>,
     /// How many more such nodes there are.
     pub more: u32,
+    /// Whether one of those has the only volume of a claim.
+    #[serde(default)]
+    pub more_have_claims: bool,
 }
 
 /// What the loss of one node would take down.
@@ -44,19 +47,37 @@ fn truncate<T>(list: &mut Vec<T>, most: usize, more: &mut u32) {
     list.shrink_to_fit();
 }
 
+impl NodeLoss {
+    /// `NAMESPACE/NAME` of the listed claims that have their volume only here.
+    fn claims(&self) -> impl Iterator<Item = &str> {
+        let volumes = self.effects.iter().filter(|effect| effect.kind == "local-volume");
+        volumes.filter_map(|effect| effect.about.strip_prefix("pvc "))
+    }
+
+    fn has_claims(&self) -> bool {
+        self.claims().next().is_some()
+    }
+}
+
 impl Losses {
     /// `NAMESPACE/NAME` of the reported claims that have their volume only on this node. None if it may be among the nodes
-    /// that were left out.
+    /// with claims that were left out.
     pub fn claims_on(&self, node: &str) -> Option<Vec<&str>> {
-        let Some(loss) = self.nodes.iter().find(|loss| loss.node == node) else {
-            return (self.more == 0).then(Vec::new);
-        };
-        let volumes = loss.effects.iter().filter(|effect| effect.kind == "local-volume");
-        Some(volumes.filter_map(|effect| effect.about.strip_prefix("pvc ")).collect())
+        match self.nodes.iter().find(|loss| loss.node == node) {
+            Some(loss) => Some(loss.claims().collect()),
+            None => (!self.more_have_claims).then(Vec::new),
+        }
     }
 
     /// Cuts lists and texts to what a report may have, and counts what is left out. Each node gets an equal share.
+    /// Nodes with claims are left out last, since healing cannot replace an unlisted worker once one of them is missing.
     pub fn bound(&mut self) {
+        if self.nodes.len() > MAX_EFFECTS {
+            self.nodes.sort_by_key(|loss| {
+                !(loss.has_claims() || loss.effects.iter().any(|effect| effect.kind == "control-plane"))
+            });
+            self.more_have_claims |= self.nodes.iter().skip(MAX_EFFECTS).any(NodeLoss::has_claims);
+        }
         truncate(&mut self.nodes, MAX_EFFECTS, &mut self.more);
         let share = MAX_EFFECTS / self.nodes.len().max(1);
         for NodeLoss { node, effects, more } in &mut self.nodes {
@@ -79,12 +100,32 @@ mod tests {
         for (nodes, expected) in [(3, (3, 0, 16, 4)), (250, (48, 202, 1, 19))] {
             let effect = LossEffect { kind: "no-room".into(), about: "€".repeat(99), text: String::new() };
             let node = NodeLoss { node: "a".into(), effects: vec![effect; 20], more: 0 };
-            let mut losses = Losses { nodes: vec![node; nodes], more: 0 };
+            let mut losses = Losses { nodes: vec![node; nodes], ..Losses::default() };
             losses.bound();
             losses.bound();
             let first = &losses.nodes[0];
             assert_eq!((losses.nodes.len(), losses.more, first.effects.len(), first.more), expected);
             assert_eq!(first.effects[0].about, "€".repeat(66));
+        }
+    }
+
+    #[test]
+    fn a_node_with_a_claim_never_seems_to_have_none() {
+        for with_claims in [0, 1, 48, 49, 100] {
+            let first = 100 - with_claims;
+            let node = |n: usize| {
+                let kind = if n < first { "sole-replica" } else { "local-volume" };
+                let effect = LossEffect { kind: kind.into(), about: "pvc a/db".into(), text: String::new() };
+                NodeLoss { node: n.to_string(), effects: vec![effect], more: 0 }
+            };
+            let mut losses = Losses { nodes: (0..100).map(node).collect(), ..Losses::default() };
+            losses.bound();
+            losses.bound();
+            for n in 0..100 {
+                let is_known = with_claims <= MAX_EFFECTS || (first..first + MAX_EFFECTS).contains(&n);
+                let found = losses.claims_on(&n.to_string()).map(|claims| claims.len());
+                assert_eq!(found, is_known.then_some(usize::from(n >= first)), "{n} of {with_claims}");
+            }
         }
     }
 }

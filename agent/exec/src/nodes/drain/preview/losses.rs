@@ -128,7 +128,7 @@ impl Cluster {
             effects.entry(node.to_owned()).or_default().push(effect);
         });
         let nodes = effects.into_iter().map(|(node, effects)| NodeLoss { node, effects, more: 0 });
-        let mut losses = Losses { nodes: nodes.collect(), more: 0 };
+        let mut losses = Losses { nodes: nodes.collect(), ..Losses::default() };
         losses.nodes.sort_by_key(|NodeLoss { effects, .. }| {
             Reverse((effects.first().is_some_and(|first| first.kind == CONTROL_PLANE), effects.len()))
         });
