@@ -28,6 +28,7 @@ const DEADLINE: Duration = Duration::from_secs(10);
 /// Pauses between attempts: the first and the longest one.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
 const MISSING: &str = "the signed intent is missing from this node's state";
+const NOT_OPENED: &str = "it has not opened the key yet";
 
 /// A node's cluster, its role there, and the intent that attached it.
 type Membership = (Name, NodeRole, Citation);
@@ -86,11 +87,33 @@ pub async fn provide(
     let exec = node.exec.get().and_then(|exec| exec.remote()).ok_or("the executor is not up yet")?;
     let handed = exec.hand_over_secret_key(request(&state, &cites, id)?, to, attached).await;
     let handed = handed.map_err(|e| e.to_string())?;
-    // The order does not say who has the bootstrap key, so the requester would take "not opened yet" for "lost".
-    if handed.is_none() && bootstrap::open_key(node, &scope, &secret).is_ok_and(|key| key.is_some()) {
-        return Err("it has not opened the key yet".to_owned());
+    answer_with(handed, || bootstrap::open_key(node, &scope, &secret).is_ok_and(|key| key.is_some()))
+}
+
+/// The answer to a request, from what the executor has `handed` over.
+///
+/// # Errors
+/// The executor lacks a key that this node's bootstrap key opens. The order does not say who has the bootstrap key, so the
+/// requester would take "not opened yet" for "lost".
+fn answer_with(handed: Option<Holder>, can_open: impl FnOnce() -> bool) -> Result<Option<Holder>, String> {
+    if handed.is_none() && can_open() { Err(NOT_OPENED.to_owned()) } else { Ok(handed) }
+}
+
+/// The key in another node's answer; none if that node will never have it. `is_recipient` says whether the order seals
+/// the key to that node.
+///
+/// # Errors
+/// The node must be asked again.
+fn read_answer(
+    answer: Result<Option<Holder>, String>,
+    is_recipient: bool,
+    open: impl FnOnce(&Holder) -> Option<DataKey>,
+) -> Result<Option<DataKey>, String> {
+    match answer?.as_ref().map(open) {
+        Some(None) => Err("its key is not the one that the signed order names".to_owned()),
+        None if is_recipient => Err(NOT_OPENED.to_owned()),
+        key => Ok(key.flatten()),
     }
-    Ok(handed)
 }
 
 /// Asks the other control plane nodes, also those that are leaving. None if all have answered that they lack the key.
@@ -119,12 +142,10 @@ async fn fetch(
     for member in others {
         let is_recipient = secret.holders.iter().any(|holder| holder.node == member.node);
         let answer = node.request(member.node, kind::SECRET_KEY, &(cites, secret.key), DEADLINE).await;
-        let why = match answer.map(|holder: Option<Holder>| holder.as_ref().map(open)) {
-            Ok(Some(Some(key))) => return Ok(Some(key)),
-            Ok(Some(None)) => "its key is not the one that the signed order names".to_owned(),
-            Ok(None) if is_recipient => "it has not opened the key yet".to_owned(),
+        let why = match read_answer(answer.map_err(|e| e.to_string()), is_recipient, open) {
+            Ok(Some(key)) => return Ok(Some(key)),
             Ok(None) => continue,
-            Err(error) => error.to_string(),
+            Err(why) => why,
         };
         failure.get_or_insert(format!("from {}: {why}", member.host));
     }
@@ -215,6 +236,35 @@ pub async fn run(node: Arc<Node>) {
         tokio::select! {
             changed = changes.wait_for(|state| position(state) != seen) => if changed.is_err() { return },
             () = tokio::time::sleep(pause), if failure.is_some() => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use qb_model::dsse::{SecretKey, Signer as _};
+    use qb_model::ids::SiteId;
+
+    use super::*;
+
+    #[test]
+    fn a_key_counts_as_lost_only_at_a_node_that_can_never_open_it() {
+        let (site, seed) = (SiteId(Digest([1; 32])), [7; 32]);
+        let me = NodeId(SecretKey::from_bytes(&seed).public_key().0);
+        let scope = SecretScope::addon(&"blue".parse().unwrap(), &"shop".parse().unwrap());
+        let (key, other) = (DataKey::generate().unwrap(), DataKey::generate().unwrap());
+        let open = |holder: &Holder| DataKey::open(site, (&scope, key.id(&scope)), holder, &seed);
+        // None means that the requester asks again.
+        for (case, stored, has_bootstrap_key, is_recipient, is_found) in [
+            ("a template's secret, not opened yet", None, true, false, None),
+            ("a template's secret, opened", Some(&key), true, false, Some(true)),
+            ("a recipient that has not opened it", None, false, true, None),
+            ("another key", Some(&other), false, true, None),
+            ("no way to the key", None, false, false, Some(false)),
+        ] {
+            let handed = stored.map(|it| it.seal_to(site, &scope, me).unwrap());
+            let read = read_answer(answer_with(handed, || has_bootstrap_key), is_recipient, open);
+            assert_eq!(read.ok().map(|found| found.is_some()), is_found, "{case}");
         }
     }
 }
