@@ -108,6 +108,7 @@ impl Exec {
                 clusters.iter().filter(|cluster| self.is_kubernetes(cluster)).try_for_each(|cluster| {
                     self.0.with_history(Owner::Cluster(cluster), trust, |history| {
                         history.end_grants(*head, intents);
+                        history.fold_gone(*head, intents);
                         Ok(())
                     })
                 })

@@ -4,6 +4,7 @@
 //! change at once, and the executor never goes back: an agent that is compromised later can only withhold newer intents.
 
 mod floor;
+mod gone;
 #[cfg(test)]
 mod tests;
 
@@ -13,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use floor::IntentFloor;
 pub use floor::Position;
+use gone::SharedFloor;
 
 use super::{Citation, Stage};
 use crate::basics::ids::{Digest, Millis, Name, NodeId, SiteId};
@@ -83,6 +85,12 @@ pub struct Object {
     floors: BTreeMap<String, IntentFloor>,
     /// Whether the site may have dropped it without an intent of its own: labels go when their node leaves.
     may_be_dropped: bool,
+    /// When the newest verified intent was issued, at the time when the site was first seen without this object.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    gone_since: Option<Millis>,
+    /// The shared floor when it was first recorded. It stands for earlier objects of its name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    inherited: Option<SharedFloor>,
 }
 
 impl Object {
@@ -104,6 +112,9 @@ impl Object {
     /// The object after these intents; none if a field would change without a newer intent for it.
     fn after(&self, sources: &[(Position, Action)]) -> Option<Self> {
         let (position, last) = sources.last()?;
+        if self.inherited.is_some_and(|floor| sources.iter().any(|(source, _)| floor.refuses(source))) {
+            return None;
+        }
         let value = fields::fold(sources.iter().map(|(_, action)| action));
         let changed: BTreeSet<String> = if fields::is_divisible(last) {
             fields::difference(self.value.as_ref(), value.as_ref()).into_iter().map(|one| one.field).collect()
@@ -149,6 +160,8 @@ impl Object {
             value,
             floors,
             may_be_dropped: false,
+            gone_since: None,
+            inherited: self.inherited,
         })
     }
 }
@@ -160,6 +173,9 @@ pub struct History {
     site: Option<SiteId>,
     epoch: u64,
     objects: BTreeMap<String, Object>,
+    /// What is left of the objects that have long been gone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    folded: Option<SharedFloor>,
     /// The newest order that attached, detached or restored: this node, or any member of the cluster.
     membership: IntentFloor,
     /// Nodes whose revocation was verified.
@@ -189,7 +205,7 @@ impl History {
         }
     }
 
-    /// A standing object; none if no intent for it was verified.
+    /// A standing object; none if no intent for it was verified, or if it has long been gone.
     pub fn object(&self, id: &ObjectId) -> Option<&Object> {
         self.objects.get(&id.to_string())
     }
@@ -209,8 +225,12 @@ impl History {
         if ids.any(|other| other.as_ref() != Some(&id)) {
             return Err(HistoryError::NotOneObject);
         }
-        let object = self.objects.entry(id.to_string()).or_default();
-        *object = object.after(sources).ok_or_else(|| HistoryError::Older(id.to_string()))?;
+        let inherited = self.folded.filter(|_| sources.iter().any(|(_, action)| gone::can_go(action)));
+        let (name, first) = (id.to_string(), Object { inherited, ..Object::default() });
+        let next = self.objects.get(&name).unwrap_or(&first).after(sources);
+        let next = next.ok_or_else(|| HistoryError::Older(name.clone()))?;
+        let object = self.objects.entry(name).or_default();
+        *object = next;
         Ok(object)
     }
 

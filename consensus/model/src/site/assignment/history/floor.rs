@@ -45,7 +45,7 @@ pub(super) struct IntentFloor {
 impl IntentFloor {
     /// Whether signed values prove that the site accepted it earlier. A lower anchor alone does not, since an intent can
     /// wait at a relay. Times alone do not, since the site's clock can be set back.
-    fn expired_before((anchor, issued): (u64, Millis), other: &Position) -> bool {
+    pub(super) fn expired_before((anchor, issued): (u64, Millis), other: &Position) -> bool {
         other.anchor < anchor && other.expires.plus(ISSUED_AHEAD_MS) < issued
     }
 
@@ -66,6 +66,11 @@ impl IntentFloor {
             Some(_) => new.issued < self.highest.1,
             None => new.anchor < self.highest.0 || self.derived.is_some_and(|last| new.expires < last.issued),
         }
+    }
+
+    /// The intents that it still knows one by one.
+    pub(super) fn positions(&self) -> impl Iterator<Item = &Position> {
+        self.current.iter().chain(&self.replaced).chain(&self.derived)
     }
 
     pub(super) fn is_current(&self, intent: &Position) -> bool {
