@@ -19,10 +19,12 @@
 //! | `compaction.rs` | how owners drop old changes |
 //! | `history.rs` | the trust of earlier times, and whether one log continues another |
 //! | `former_publishers.rs` | the publishers that are no longer trusted |
+//! | `apart.rs` | a state without its log or its fleet's people |
 //!
 //! Invariants: every change is an entry, with its envelope until a compaction drops that; the head commits to all changes; a key
 //! has one owner and one use, now and in the past; an owner with a lasting key is always left.
 
+mod apart;
 mod authority;
 mod change;
 mod compaction;

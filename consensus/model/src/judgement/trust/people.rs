@@ -13,6 +13,7 @@ use super::state::Members;
 use super::{Admin, NextRecovery, Signatory};
 use crate::basics::ids::{Digest, Millis, Name, PublicKey};
 use crate::basics::limits::{FLEET_PEOPLE_BYTES, OWN_ENTRY_BYTES, TRUST_ENTRY_BYTES};
+use crate::basics::shared::CopyOnWrite;
 use crate::fleet::entry::{Binding, Body, Change, FleetError, SignedEntry};
 use crate::fleet::selector::Selector;
 use crate::orders::action::{FleetHead, Label, Policy, Recovery, RevokeReason, Role};
@@ -25,7 +26,7 @@ use crate::signing::key::KeyKind;
 /// About the bytes that one signature adds to an envelope.
 const SIGNATURE_LINE_BYTES: usize = 192;
 
-/// Who may do what in a fleet.
+/// Who may do what in a fleet. Copies share the large parts until they change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct People {
     fleet: Digest,
@@ -33,10 +34,10 @@ pub struct People {
     head: FleetHead,
     /// The latest time that owners or recovery keys signed. An entry that claims an earlier one is judged at this time.
     time: Millis,
-    pub(super) members: Members,
-    roles: BTreeMap<Name, Vec<Binding>>,
+    pub(super) members: CopyOnWrite<Members>,
+    roles: CopyOnWrite<BTreeMap<Name, Vec<Binding>>>,
     /// The digests of all people entries, and of the proposals in them.
-    applied: BTreeSet<Digest>,
+    applied: CopyOnWrite<BTreeSet<Digest>>,
     /// The sequence number of the last recovery. What was proposed before it is void.
     recovered: u64,
     /// An estimate of what the entries take in a site's trust log.
@@ -63,13 +64,14 @@ impl People {
             name: founding.name.clone(),
             head: first.head(),
             time: entry.issued_ms,
-            members: Members::default(),
-            roles: BTreeMap::new(),
-            applied: [first.digest()].into(),
+            members: CopyOnWrite::default(),
+            roles: CopyOnWrite::default(),
+            applied: CopyOnWrite::default(),
             recovered: 0,
             bytes: 0,
             exposed: BTreeSet::new(),
         };
+        people.applied.insert(first.digest());
         if founding.trusts_portal() {
             people.begin_trusting(founding.recovery.as_ref())?;
         }
@@ -179,7 +181,7 @@ impl People {
 
     fn replace_owners(&mut self, owners: &[Founder], recovery: Option<&Recovery>) -> Result<(), Reason> {
         // A thief could otherwise stay as the owner of a selector that matches every site.
-        for (name, roles) in &self.roles {
+        for (name, roles) in self.roles.iter() {
             if roles.iter().any(|binding| binding.role == Role::Owner) {
                 self.members.admin(name)?.role = Role::Owner;
             }
