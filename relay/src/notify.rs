@@ -69,7 +69,7 @@ fn verified(site: &LiveSite, signed: &SignedChannelView) -> Option<(Name, Vec<u8
         log_time: signed.at,
         envelope: signed.envelope.clone().into_bytes(),
     };
-    let action = site.verified().action_of(&entry);
+    let action = site.verified().unpack().action_of(&entry);
     let action = action.inspect_err(
         |error| tracing::warn!(site = %site.name, %error, "the signature of an alert channel is not valid"),
     );

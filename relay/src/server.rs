@@ -29,7 +29,7 @@ use crate::tls::Certificate;
 use crate::{acme, clock, fleet, key, link, maintenance, notify, readiness};
 
 impl Relay {
-    /// Opens a relay's directory with its key, its database and all sites. Everything stored is verified again.
+    /// Opens a relay's directory with its key, its database and all sites. Those without a valid snapshot are verified again.
     ///
     /// # Errors
     /// The certificate or the directory cannot be used, or what is stored does not verify.

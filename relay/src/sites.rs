@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use futures::{StreamExt as _, TryStreamExt as _};
-use qb_model::SiteId;
+use qb_model::{Name, SiteId};
 use tracing::Instrument as _;
 
 use crate::limits::{LOADING, LOADING_GROUP};
@@ -13,13 +13,44 @@ use crate::outbox;
 use crate::relay::Relay;
 use crate::scope::Scope;
 use crate::site::LiveSite;
+use crate::site::packed::{PackedSite, State};
 use crate::site::trust::VerifiedSite;
 use crate::site::views::StoredViews;
-use crate::store::{Revision, SiteRow, StoreError, ViewRow};
+use crate::store::{Revision, SiteRow, Snapshot, SnapshotRow, StoreError, ViewRow};
 use crate::this_instance::Note;
 
 fn invalid(site: SiteId) -> String {
     format!("site {site} in the database does not verify")
+}
+
+/// A site of the database that is ready to be served.
+struct Loaded {
+    scope: Scope,
+    verified: PackedSite,
+    views: StoredViews,
+    revision: Revision,
+}
+
+impl Loaded {
+    fn new(org: Name, verified: PackedSite, rows: Vec<ViewRow>, revision: Revision) -> Self {
+        let views = StoredViews::default();
+        views.store_rows(rows);
+        Self { scope: Scope::new(org, verified.trust.site()), verified, views, revision }
+    }
+}
+
+/// Takes a site from its snapshot; none if its charter does not verify. Blocks.
+fn restore(row: SnapshotRow<State>) -> Option<Loaded> {
+    let verified = PackedSite::restore(&row.charter, row.state, row.log, row.people)?;
+    Some(Loaded::new(row.org, verified, row.views, row.revision))
+}
+
+/// Verifies a site from its charter on. Blocks.
+fn replay((id, row, views): (SiteId, SiteRow, Vec<ViewRow>)) -> Result<(Loaded, Snapshot)> {
+    let mut verified = VerifiedSite::verify(&row.charter, &row.trust).with_context(|| invalid(id))?;
+    verified.load_roster(row.roster).with_context(|| invalid(id))?;
+    let (verified, snapshot) = PackedSite::with_snapshot(verified);
+    Ok((Loaded::new(row.org, verified, views, row.revision), snapshot))
 }
 
 impl Relay {
@@ -27,7 +58,7 @@ impl Relay {
     pub(crate) fn start_site(
         self: &Arc<Self>,
         scope: Scope,
-        verified: VerifiedSite,
+        verified: PackedSite,
         views: StoredViews,
     ) -> Arc<LiveSite> {
         let id = scope.site();
@@ -46,68 +77,74 @@ impl Relay {
         site
     }
 
-    /// Makes a site here what it is in the database: starts it, brings it up to date, or ends it. All entries are verified.
+    /// Makes a site here what it is in the database: starts it, brings it up to date, or ends it.
     pub(crate) async fn load_site(self: &Arc<Self>, id: SiteId) -> Result<()> {
         let _registry = self.registry.lock().await;
         self.load(id).await
     }
 
-    /// Verifies and starts the sites of the database that are not served yet, on all cores.
+    /// Starts the sites of the database that are not served yet, on all cores.
     pub(crate) async fn load_sites(self: &Arc<Self>) -> Result<()> {
         let _registry = self.registry.lock().await;
         let all = self.store.revisions().await?.into_iter().map(|(site, _)| site);
         let new = Vec::from_iter(all.filter(|site| self.site(site).is_none()));
         let groups =
             futures::stream::iter(Vec::from_iter(new.chunks(LOADING_GROUP).map(<[_]>::to_vec))).map(Ok);
-        let load = |group| async move { self.start_stored(self.store.whole_sites(group).await?).await };
-        groups.try_for_each_concurrent(LOADING, load).await
+        groups.try_for_each_concurrent(LOADING, |group| self.start_stored(group)).await
     }
 
     async fn load(self: &Arc<Self>, id: SiteId) -> Result<()> {
-        let mut held = self.site(&id);
-        let has =
-            held.as_ref().map(|site| site.verified()).map(|has| (has.trust_length(), has.roster.last()));
-        let mut row = self.store.site(id, has.unwrap_or_default()).await?;
+        let Some(site) = self.site(&id) else { return self.start_stored(vec![id]).await };
+        let has = site.verified();
+        let mut row = self.store.site(id, (has.trust_length(), has.roster.last())).await?;
         let made = row.as_ref().map(|row| row.revision.made);
-        let is_removed = |site: &mut Arc<LiveSite>| {
-            made.is_none() || site.revision().is_some_and(|own| Some(own.made) != made)
-        };
-        if let Some(removed) = held.take_if(is_removed) {
-            self.end_site(&removed);
-            row = self.store.site(id, (0, 0)).await?;
+        if made.is_none() || site.revision().is_some_and(|own| Some(own.made) != made) {
+            // It was removed, and perhaps registered again.
+            self.end_site(&site);
+            return self.start_stored(vec![id]).await;
         }
-        if let Some(site) = held.as_ref().filter(|_| row.as_ref().is_some_and(|row| row.is_behind)) {
+        if row.as_ref().is_some_and(|row| row.is_behind) {
             let failed = || format!("cannot repair what the database has lost of site {id}");
             site.repair(&self.store).await.with_context(failed)?;
             row = self.store.site(id, (0, 0)).await?;
         }
         let Some(row) = row else { return Ok(()) };
         let revision = row.revision;
-        let site = match held {
-            Some(site) => site.adopt(row).await.map(|()| site).with_context(|| invalid(id))?,
-            None => return self.start_stored(vec![(id, row, self.store.views(id, 0).await?)]).await,
-        };
+        site.adopt(row).await.with_context(|| invalid(id))?;
         self.index(&site);
         self.finish_loading(&site, revision).await
     }
 
-    /// Verifies and starts sites of the database that are not served yet.
-    async fn start_stored(self: &Arc<Self>, rows: Vec<(SiteId, SiteRow, Vec<ViewRow>)>) -> Result<()> {
-        let verify = |(id, row, stored): (SiteId, SiteRow, Vec<ViewRow>)| {
-            let (mut verified, views) = (
-                VerifiedSite::verify(&row.charter, &row.trust).with_context(|| invalid(id))?,
-                StoredViews::default(),
-            );
-            verified.load_roster(row.roster).with_context(|| invalid(id))?;
-            views.store_rows(stored);
-            Ok((Scope::new(row.org, id), verified, views, row.revision))
-        };
-        let verified =
-            tokio::task::spawn_blocking(move || rows.into_iter().map(verify).collect::<Result<Vec<_>>>());
-        for (scope, verified, views, revision) in verified.await?? {
-            self.finish_loading(&self.start_site(scope, verified, views), revision).await?;
+    /// Starts sites that are not served yet: from their snapshots, or else from their logs. Skips those that the database lacks.
+    async fn start_stored(self: &Arc<Self>, mut ids: Vec<SiteId>) -> Result<()> {
+        let rows = self.store.snapshots::<State>(ids.clone()).await?;
+        let restored =
+            tokio::task::spawn_blocking(move || Vec::from_iter(rows.into_iter().filter_map(restore)));
+        for site in restored.await? {
+            ids.retain(|id| *id != site.scope.site());
+            self.start_loaded(site).await?;
+        }
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let rows = self.store.whole_sites(ids).await?;
+        let replayed =
+            tokio::task::spawn_blocking(move || rows.into_iter().map(replay).collect::<Result<Vec<_>>>());
+        let mut snapshots = Vec::new();
+        for (site, snapshot) in replayed.await?? {
+            snapshots.push(self.store.put_snapshot(snapshot, site.revision));
+            self.start_loaded(site).await?;
+        }
+        // Together, so that they can share one sync of the disk.
+        if let Some(error) = futures::future::join_all(snapshots).await.into_iter().find_map(Result::err) {
+            tracing::warn!(%error, "cannot store what was verified of a site; the next start verifies it again");
         }
         Ok(())
+    }
+
+    async fn start_loaded(self: &Arc<Self>, loaded: Loaded) -> Result<()> {
+        let site = self.start_site(loaded.scope, loaded.verified, loaded.views);
+        self.finish_loading(&site, loaded.revision).await
     }
 
     async fn finish_loading(&self, site: &LiveSite, revision: Revision) -> Result<()> {

@@ -18,10 +18,13 @@ use tokio::net::TcpListener;
 use tokio::time::timeout;
 
 use crate::scope::Scope;
+use crate::site::packed::PackedSite;
 use crate::site::trust::{VerifiedSite, VerifyError};
 use crate::site::views::StoredViews;
 use crate::store::{NewSite, Store};
 use crate::{Config, Relay, Timing, serve};
+
+mod snapshots;
 
 const NOW: Millis = Millis(1_750_000_000_000);
 
@@ -126,17 +129,28 @@ async fn instances_follow_a_log_that_drops_rotations_in_any_order() {
     let (store, history) = (Store::open(dir.path()).expect("a database"), rotations(&charter, 9));
     let (id, org) = (history[0].site(), "acme".parse().expect("a name"));
     let (trust, signers) = (history[0].log().to_vec(), vec![key(1).public_key()]);
-    let site =
-        NewSite { id, org, charter: charter.clone(), registration: Vec::new(), trust, signers, now: 1 };
+    let site = NewSite {
+        id,
+        org,
+        charter: charter.clone(),
+        registration: Vec::new(),
+        trust,
+        snapshot: None,
+        signers,
+        now: 1,
+    };
     assert!(store.register(site).await.expect("a registration"));
     let mut linked = VerifiedSite::verify(&charter, history[0].log()).expect("a valid log");
     let mut other = linked.clone();
     // The relay misses some rotations, and the standby brings old ones late.
     for (sent, newest) in [(1, 1), (4, 4), (2, 4), (4, 4), (8, 8), (0, 8)] {
-        let from = linked.trust_length();
+        let from = linked.trust.length() as usize;
         linked.extend_trust(history[sent].log()).expect("no fork");
-        store.add_trust(id, from, history[sent].log().to_vec()).await.expect("no other log");
-        let row = store.site(id, (other.trust_length(), 0)).await.expect("a read").expect("the site");
+        let (packed, snapshot) = PackedSite::with_snapshot(linked.clone());
+        assert_eq!((packed.unpack(), packed.trust_length() as u64), (linked.clone(), linked.trust.length()));
+        store.add_trust(id, from, history[sent].log().to_vec(), snapshot).await.expect("no other log");
+        let row =
+            store.site(id, (other.trust.length() as usize, 0)).await.expect("a read").expect("the site");
         if !row.trust.is_empty() {
             other.extend_trust(&row.trust).expect("what the first instance has stored");
         }
@@ -186,7 +200,11 @@ async fn a_link_that_says_nothing_is_counted_among_those_being_greeted() {
     let relay = Relay::open(config).await.expect("a relay");
     let verified = VerifiedSite::verify(&charter("plant", relay.public_key()), &[]).expect("a charter");
     let site = verified.trust.site();
-    relay.start_site(Scope::new("acme".parse().expect("a name"), site), verified, StoredViews::default());
+    relay.start_site(
+        Scope::new("acme".parse().expect("a name"), site),
+        verified.into(),
+        StoredViews::default(),
+    );
     tokio::spawn(serve(Arc::clone(&relay), listener, std::future::pending()));
 
     let way = DialConfig { url, proxy: None, outer: OuterTls::Any };

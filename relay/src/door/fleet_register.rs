@@ -21,6 +21,7 @@ use crate::limiter::limited_address;
 use crate::limits::{FLEET_SMALL_BYTES, FLEETS_ORG};
 use crate::relay::Relay;
 use crate::scope::Scope;
+use crate::site::packed::PackedSite;
 use crate::site::trust::VerifiedSite;
 use crate::site::views::StoredViews;
 use crate::store::{NewFleet, NewSite};
@@ -139,9 +140,17 @@ async fn register_charter(relay: &Arc<Relay>, fleet: &LiveFleet, charter: Vec<u8
         }
         None => check_room(relay, &fleet.org, None)?,
     }
-    let (org, now) = (fleet.org.clone(), now());
-    let new =
-        NewSite { id, org, charter, registration: Vec::new(), trust: Vec::new(), signers: Vec::new(), now };
+    let (verified, snapshot) = PackedSite::with_snapshot(verified);
+    let new = NewSite {
+        id,
+        org: fleet.org.clone(),
+        charter,
+        registration: Vec::new(),
+        trust: Vec::new(),
+        snapshot: Some(snapshot),
+        signers: Vec::new(),
+        now: now(),
+    };
     relay.store.register(new).await?;
     if relay.site(&id).is_none() {
         relay

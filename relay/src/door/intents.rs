@@ -151,7 +151,7 @@ fn check_signatures(site: &LiveSite, envelope: &[u8]) -> Answer<(Intent, Envelop
     let known = match verify_logged(&verified.trust, envelope, at) {
         Ok(signed) => Some(signed.intent().clone()),
         Err(LoggedError::Pending { .. }) => None,
-        // The signer may have seen a newer trust log than the relay.
+        // The signer may have seen a newer trust log than the relay, or a head among the fleet's entries, which are packed.
         Err(LoggedError::Rejected(Reason::StaleTrust { .. })) => None,
         Err(LoggedError::Rejected(reason)) => {
             return Err(no(reason.code(), reason.to_string(), reason.remedy()));

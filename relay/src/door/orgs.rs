@@ -4,7 +4,6 @@ use async_trait::async_trait;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use qb_model::action::{Action, Role};
-use qb_model::dsse::Purpose;
 use qb_model::envelope::Envelope;
 use qb_model::fleet::entry::{Body, Change};
 use qb_model::fleet::log::FleetLog;
@@ -24,12 +23,12 @@ use crate::clock::{millis, now};
 use crate::limits::{INVITATION_LIFE, INVITATIONS_ORG};
 use crate::relay::Relay;
 use crate::site::LiveSite;
-use crate::site::trust::VerifiedSite;
+use crate::site::packed::PackedSite;
 use crate::store::{KeyChange, OrgRow};
 
-/// Whether the key has signed a site's charter or trust log, or an owner of the org has added it there. Any member of the org
-/// can register a site that merely lists the key.
-fn is_key_of_site(site: &VerifiedSite, org: &OrgRow, key: &PublicKey) -> bool {
+/// Whether the key has signed a site's charter or one of its own trust entries, or an owner of the org has added it there.
+/// Any member of the org can register a site that merely lists the key.
+fn is_key_of_site(site: &PackedSite, org: &OrgRow, key: &PublicKey) -> bool {
     // Every key in a charter has signed it.
     if site.charter.body().founders.iter().flat_map(|founder| &founder.keys).any(|own| own.key == *key) {
         return true;
@@ -40,7 +39,7 @@ fn is_key_of_site(site: &VerifiedSite, org: &OrgRow, key: &PublicKey) -> bool {
         _ => false,
     };
     for envelope in site.trust.log().iter().filter_map(|entry| Envelope::parse(&entry.envelope).ok()) {
-        if envelope.purpose() == Purpose::FleetEntry || envelope.is_derived() {
+        if envelope.is_derived() {
             continue;
         }
         for line in envelope.signatures() {

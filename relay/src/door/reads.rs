@@ -20,7 +20,7 @@ use crate::relay::Relay;
 use crate::site::Link;
 use crate::site::LiveSite;
 use crate::site::alerts;
-use crate::site::trust::VerifiedSite;
+use crate::site::packed::PackedSite;
 use crate::site::views::ViewKind;
 
 /// A view, and when it was read if it is not current.
@@ -87,7 +87,7 @@ fn checked(site: &LiveSite, mut view: SiteView, stale: Option<u64>) -> SiteView 
 }
 
 /// The relays that the site trusts. For this relay, its own list of links is used.
-fn relays(site: &LiveSite, verified: &VerifiedSite, reported: Vec<RelayView>) -> Vec<RelayView> {
+fn relays(site: &LiveSite, verified: &PackedSite, reported: Vec<RelayView>) -> Vec<RelayView> {
     let linked = |key: &PublicKey| -> Vec<LinkView> {
         if *key != site.relay() {
             return reported.iter().find(|r| r.key == *key).map(|r| r.links.clone()).unwrap_or_default();
@@ -196,7 +196,7 @@ pub(super) async fn attestation(site: &LiveSite) -> Answer<Attestation> {
         Err(problem) if problem.code == qb_portal::error::code::UNAVAILABLE && !site.is_unfounded() => None,
         Err(problem) => return Err(problem),
     };
-    let verified = site.verified();
+    let verified = site.verified().unpack();
     let own = Attestation::from(&Proof {
         charter: verified.charter.envelope().to_vec(),
         trust: verified.trust.log().to_vec(),

@@ -29,6 +29,7 @@ use crate::limits::{REGISTER_BYTES, REGISTER_DEADLINE, REGISTRATIONS, REGISTRATI
 use crate::relay::Relay;
 use crate::scope::Scope;
 use crate::site::LiveSite;
+use crate::site::packed::PackedSite;
 use crate::site::trust::{VerifiedSite, VerifyError};
 use crate::store::{NewSite, OrgRow};
 
@@ -180,7 +181,10 @@ async fn keep(relay: &Arc<Relay>, checked: Checked, from: Option<IpAddr>) -> Ans
     let _turn = relay.registry.lock().await;
     let held = relay.site(&site);
     // A log that ends before an owner's removal still has valid signatures.
-    let newer = held.as_ref().map(|live| live.verified()).filter(|own| !known_site.trust.extends(&own.trust));
+    let newer = held
+        .as_ref()
+        .map(|live| live.verified().unpack())
+        .filter(|own| !known_site.trust.extends(&own.trust));
     #[cfg(mutant)]
     let newer = newer.filter(|_| !qb_model::mutant::planted("registration-brings-its-log"));
     if let Some(newer) = newer {
@@ -204,7 +208,7 @@ async fn keep(relay: &Arc<Relay>, checked: Checked, from: Option<IpAddr>) -> Ans
     let scope = Scope::new(org.clone(), site);
     if let Some(live) = &held {
         // An owner whose removal waits in the outbox could move the site, or extend the log with entries that it never saw.
-        let held_trust = live.verified();
+        let held_trust = live.verified().unpack();
         let mut keys =
             signers_of(&trust[trust.partition_point(|entry| held_trust.trust.contains(&entry.head()))..]);
         keys.extend(&owners);
@@ -218,13 +222,15 @@ async fn keep(relay: &Arc<Relay>, checked: Checked, from: Option<IpAddr>) -> Ans
         live.extend_trust(&relay.store, trust.clone()).await.map_err(not_believed)?;
     }
     let charter = known_site.charter.envelope().to_vec();
-    let trust = if held.is_some() { Vec::new() } else { trust };
+    let (known_site, snapshot) = PackedSite::with_snapshot(known_site);
+    let (trust, snapshot) = if held.is_some() { (Vec::new(), None) } else { (trust, Some(snapshot)) };
     let new = NewSite {
         id: site,
         org: org.clone(),
         charter,
         registration: intent,
         trust,
+        snapshot,
         // The owners of a listed site do not become keys of the org.
         signers: if is_member { owners } else { Vec::new() },
         now: now(),

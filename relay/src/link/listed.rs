@@ -20,6 +20,7 @@ use crate::limiter::Slot;
 use crate::limits::{REGISTER_BY_LINK, REGISTRATIONS, REGISTRATIONS_ADDRESS};
 use crate::relay::Relay;
 use crate::scope::Scope;
+use crate::site::packed::PackedSite;
 use crate::site::trust::VerifiedSite;
 use crate::site::views::{StoredViews, ViewKind};
 use crate::site::{Link, LiveSite};
@@ -86,12 +87,15 @@ impl Listed {
         }
         let over_quota = |problem: Problem| link_end("full", problem.detail);
         check_room(&relay, &fleet.org, None).map_err(over_quota)?;
+        let trust = verified.trust.log().to_vec();
+        let (verified, snapshot) = PackedSite::with_snapshot(verified);
         let new = NewSite {
             id: self.id,
             org: fleet.org.clone(),
             charter: verified.charter.envelope().to_vec(),
             registration: Vec::new(),
-            trust: verified.trust.log().to_vec(),
+            trust,
+            snapshot: Some(snapshot),
             signers: Vec::new(),
             now: now(),
         };

@@ -33,7 +33,7 @@ pub(super) async fn send_revocation(
     let Some(index) = verified.roster.revocation(node) else { return Ok(()) };
     let envelope = relay.store.roster_entry(site.id(), index).await.map_err(io::Error::other)?;
     let Some(envelope) = envelope else { return Ok(()) };
-    for part in push::relay_trust_batches(verified.trust.log().to_vec()) {
+    for part in push::relay_trust_batches(verified.whole_log()) {
         to.write(&part).await?;
     }
     to.write(&RelayMessage::Revoked(envelope)).await?;
@@ -82,7 +82,7 @@ impl Writer<'_> {
         let envelope =
             self.relay.store.roster_entry(self.site.id(), index).await.map_err(io::Error::other)?;
         let Some(envelope) = envelope else { return Ok(false) };
-        for part in push::relay_trust_batches(verified.trust.log().to_vec()) {
+        for part in push::relay_trust_batches(verified.whole_log()) {
             to.write(&part).await?;
         }
         let admission = Admission { index, envelope, hints };

@@ -8,7 +8,7 @@ use qb_portal::Answer;
 use qb_portal::view::{NodeView, Problem};
 
 use super::LiveSite;
-use super::trust::VerifiedSite;
+use super::packed::PackedSite;
 use super::views::ViewKind;
 
 /// Addresses of nodes in an enrolment file. One that answers is enough, and the file has the relays, too.
@@ -31,7 +31,7 @@ pub(crate) fn enrolment(site: &LiveSite) -> Answer<String> {
 
 /// Addresses for join requests, of the members that were authorized first. Later members change nothing, so that the
 /// digest of a package stays the same. Addresses that a gateway reported in a wrong form are left out.
-fn seeds(site: &LiveSite, verified: &VerifiedSite) -> Vec<SocketAddr> {
+fn seeds(site: &LiveSite, verified: &PackedSite) -> Vec<SocketAddr> {
     let nodes = site.views.get::<Vec<NodeView>>(ViewKind::Nodes).map(|(nodes, _)| nodes).unwrap_or_default();
     let members = nodes.iter().filter_map(|node| {
         let address = node.facts.as_ref()?.addresses.first()?;

@@ -3,6 +3,7 @@
 //! | file | holds |
 //! |---|---|
 //! | `trust` | the verified trust log and roster |
+//! | `packed` | the same as it is held in memory and in snapshots |
 //! | `links` | gateway, standby, waiting nodes |
 //! | `views` | the last views that were read |
 //! | `events` | the latest events |
@@ -18,6 +19,7 @@ mod events;
 mod incidents;
 mod knocks;
 mod links;
+pub(crate) mod packed;
 mod presence;
 pub(crate) mod trust;
 pub(crate) mod views;
@@ -47,6 +49,7 @@ pub(crate) use events::EventLog;
 pub(crate) use incidents::{Incident, Incidents};
 pub(crate) use knocks::Knocks;
 pub(crate) use links::{Link, Links, Place};
+use packed::PackedSite;
 use trust::{Roster, VerifiedSite, VerifyError};
 use views::StoredViews;
 
@@ -67,7 +70,7 @@ pub(crate) enum ExtendError {
 pub(crate) struct LiveSite {
     scope: RwLock<Scope>,
     pub(crate) name: Name,
-    verified: RwLock<Arc<VerifiedSite>>,
+    verified: RwLock<Arc<PackedSite>>,
     /// Locked while entries are verified and stored, so that their order stays the same.
     extending: Mutex<()>,
     pub(crate) links: Links,
@@ -103,7 +106,7 @@ pub(crate) struct LiveSite {
 impl LiveSite {
     pub(crate) fn new(
         scope: Scope,
-        verified: VerifiedSite,
+        verified: PackedSite,
         (relay, instance): (PublicKey, Option<Arc<Instance>>),
         views: StoredViews,
         stop: CancellationToken,
@@ -159,7 +162,7 @@ impl LiveSite {
         self.verified().trust.site()
     }
 
-    pub(crate) fn verified(&self) -> Arc<VerifiedSite> {
+    pub(crate) fn verified(&self) -> Arc<PackedSite> {
         Arc::clone(&self.verified.read())
     }
 
@@ -259,12 +262,13 @@ impl LiveSite {
     pub(crate) async fn adopt(&self, row: SiteRow) -> Result<(), ExtendError> {
         let _extending = self.extending.lock().await;
         if !row.trust.is_empty() || !row.roster.is_empty() {
-            let mut next = VerifiedSite::clone(&self.verified());
+            let held = self.verified();
             let verify = move || {
+                let mut next = held.unpack();
                 if !next.trust.log().starts_with(&row.trust) {
                     next.extend_trust(&row.trust)?;
                 }
-                next.load_roster(row.roster).map(|()| next)
+                next.load_roster(row.roster).map(|()| PackedSite::from(next))
             };
             self.set_verified(blocking(verify).await?);
         }
@@ -319,11 +323,15 @@ impl LiveSite {
             return Ok(());
         }
         let _extending = self.extending.lock().await;
-        let mut next = VerifiedSite::clone(&self.verified());
-        let from = next.trust_length();
-        let (next, new) = blocking(move || next.extend_trust(&entries).map(|new| (next, new))).await?;
-        if new > 0 {
-            store.add_trust(self.id(), from, next.trust.log().to_vec()).await?;
+        let held = self.verified();
+        let from = held.trust_length();
+        let verify = move || {
+            let mut next = held.unpack();
+            let new = next.extend_trust(&entries);
+            new.map(|new| (new > 0).then(|| (next.trust.log().to_vec(), PackedSite::with_snapshot(next))))
+        };
+        if let Some((log, (next, snapshot))) = blocking(verify).await? {
+            store.add_trust(self.id(), from, log, snapshot).await?;
             self.tell(Note::Site);
             self.set_verified(next);
         }
@@ -341,14 +349,18 @@ impl LiveSite {
             return Ok(());
         }
         let _extending = self.extending.lock().await;
-        let mut next = VerifiedSite::clone(&self.verified());
-        let last = next.roster.last();
+        let held = self.verified();
+        let last = held.roster.last();
         if last < confirmed {
             return Err(ExtendError::Behind);
         }
-        let (next, new) = blocking(move || next.extend_roster(entries).map(|new| (next, new))).await?;
-        if !new.is_empty() {
-            store.add_roster(self.id(), last, new).await?;
+        let verify = move || {
+            let mut next = held.unpack();
+            let new = next.extend_roster(entries);
+            new.map(|new| (!new.is_empty()).then(|| (new, PackedSite::with_snapshot(next))))
+        };
+        if let Some((new, (next, snapshot))) = blocking(verify).await? {
+            store.add_roster(self.id(), last, new, snapshot).await?;
             self.tell(Note::Site);
             self.set_verified(next);
         }
@@ -360,23 +372,25 @@ impl LiveSite {
     pub(crate) async fn repair(&self, store: &Store) -> Result<(), ExtendError> {
         let _extending = self.extending.lock().await;
         let held = self.verified();
-        let log = held.trust.log();
         let Some(row) = store.site(self.id(), (held.trust_length(), 0)).await? else { return Ok(()) };
         if row.is_behind {
             tracing::warn!(site = %self.name, "the database has lost entries of the trust log: storing them again");
-            store.add_trust(self.id(), held.trust_length(), log.to_vec()).await?;
+            let whole = held.unpack();
+            let (log, (_, snapshot)) = (whole.trust.log().to_vec(), PackedSite::with_snapshot(whole));
+            store.add_trust(self.id(), held.trust_length(), log, snapshot).await?;
             self.tell(Note::Site);
         }
         if row.roster.last().map_or(0, |entry| entry.index) < held.roster.last() {
             tracing::warn!(site = %self.name, "the database has lost entries of the roster: the site will send them again");
-            let mut next = VerifiedSite { roster: Roster::default(), ..VerifiedSite::clone(&held) };
-            self.set_verified(blocking(move || next.load_roster(row.roster).map(|()| next)).await?);
+            let mut next = VerifiedSite { roster: Roster::default(), ..held.unpack() };
+            let verify = move || next.load_roster(row.roster).map(|()| PackedSite::from(next));
+            self.set_verified(blocking(verify).await?);
             self.links.close_all();
         }
         Ok(())
     }
 
-    fn set_verified(&self, next: VerifiedSite) {
+    fn set_verified(&self, next: PackedSite) {
         self.links.close_revoked(&next.roster);
         self.knocks.retain(|node| next.roster.host(node).is_none() && !next.roster.is_revoked(node));
         *self.verified.write() = Arc::new(next);

@@ -4,13 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use qb_link::RosterEntry;
-use qb_model::action::Action;
+use qb_model::action::{Action, Label};
 use qb_model::charter::{Charter, CharterError};
 use qb_model::envelope::Envelope;
+use qb_model::ids::{Cidr, HostGlob};
 use qb_model::intent::Intent;
 use qb_model::judge::{LoggedError, verify_logged};
 use qb_model::trust::{TrustEntry, TrustError, TrustState, may_turn_time, replay_log, retrace, step};
-use qb_model::{Digest, HostName, Millis, NodeId, token};
+use qb_model::{Digest, HostName, Millis, NodeId, PublicKey, token};
+use serde::{Deserialize, Serialize};
 
 use crate::limits::ROSTER;
 
@@ -34,15 +36,36 @@ pub(crate) enum VerifyError {
     Entry { index: u64, why: &'static str },
 }
 
-/// The nodes that administrators authorized.
-#[derive(Debug, Clone, Default)]
+/// How [`token::Terms`] are stored.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "token::Terms")]
+struct StoredTerms {
+    token: PublicKey,
+    uses: u16,
+    expires: Millis,
+    host: Option<HostGlob>,
+    addresses: Vec<Cidr>,
+    labels: Vec<Label>,
+}
+
+/// A join token, and the nodes that it authorized.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct UsedToken {
+    #[serde(with = "StoredTerms")]
+    terms: token::Terms,
+    nodes: BTreeSet<NodeId>,
+}
+
+/// The nodes that administrators authorized. Snapshots hold it, so a change of its fields needs a new `DOMAIN` in
+/// `store/snapshots.rs`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Roster {
     /// Host names, and the number of the record that authorized each node.
     members: BTreeMap<NodeId, (HostName, u64)>,
     /// Revoked nodes, and the number of the record that revoked each.
     revoked: BTreeMap<NodeId, u64>,
-    /// Join tokens by the digest of the intent that created them, with the nodes that each authorized.
-    tokens: BTreeMap<Digest, (token::Terms, BTreeSet<NodeId>)>,
+    /// Join tokens by the digest of the intent that created them.
+    tokens: BTreeMap<Digest, UsedToken>,
     last: u64,
     entries: usize,
 }
@@ -131,7 +154,7 @@ impl Roster {
             });
         }
         let terms = match self.tokens.get(&minted.digest) {
-            Some((terms, _)) => terms.clone(),
+            Some(used) => used.terms.clone(),
             None => opened.terms(trust).map_err(token)?,
         };
         if terms.token != opened.token() {
@@ -140,7 +163,8 @@ impl Roster {
         let said = opened.said();
         terms.fits(&said.host, &said.address, entry.log_time).map_err(token)?;
         let uses = usize::from(terms.uses);
-        let nodes = &mut self.tokens.entry(minted.digest).or_insert_with(|| (terms, BTreeSet::new())).1;
+        let unused = || UsedToken { terms, nodes: BTreeSet::new() };
+        let nodes = &mut self.tokens.entry(minted.digest).or_insert_with(unused).nodes;
         if !nodes.contains(&node) && nodes.len() >= uses {
             return Err(VerifyError::Entry { index, why: "its token is used up" });
         }
@@ -151,8 +175,8 @@ impl Roster {
     }
 }
 
-/// Charter, trust log and roster of a site, all verified.
-#[derive(Debug, Clone)]
+/// Charter, whole trust log and roster of a site, all verified. It is packed while nothing is verified.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct VerifiedSite {
     pub(crate) charter: Charter,
     pub(crate) trust: TrustState,
@@ -244,11 +268,6 @@ impl VerifiedSite {
     pub(crate) fn action_of(&self, entry: &RosterEntry) -> Result<Action, VerifyError> {
         let verified = verify_logged(TrustHistory::new(self).before(entry)?, &entry.envelope, entry.log_time);
         Ok(verified.map_err(|why| VerifyError::Signed { index: entry.index, why })?.intent().action.clone())
-    }
-
-    /// The number of entries in the history of the trust log, also of dropped ones.
-    pub(crate) fn trust_length(&self) -> usize {
-        usize::try_from(self.trust.length()).unwrap_or(usize::MAX)
     }
 
     /// The site's time at the newest entry of the trust log.

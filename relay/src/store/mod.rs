@@ -6,6 +6,8 @@
 //! | `sql` `sqlite` `postgres` | what both databases have in common, and each of them |
 //! | `hosts` `primary` | connections to PostgreSQL's hosts; which of them accepts writes |
 //! | `orgs` `sites` `trust` `outbox` `sessions` `channels` `signed_copies` `fleets` `reports` `bundles` | the queries |
+//! | `snapshots` | what was verified of each site, so that a start need not verify it again |
+//! | `pool` | what sites have in common, held once in memory |
 //! | `recent` | what is known of each outbox without a query |
 //! | `instances` | the queries that only PostgreSQL gets |
 //! | `transfer` | export and import |
@@ -18,6 +20,7 @@ mod hosts;
 mod instances;
 mod orgs;
 mod outbox;
+mod pool;
 mod postgres;
 mod primary;
 mod recent;
@@ -25,6 +28,7 @@ mod reports;
 mod sessions;
 mod signed_copies;
 mod sites;
+mod snapshots;
 mod sql;
 pub(crate) mod sqlite;
 pub(crate) mod transfer;
@@ -52,7 +56,9 @@ pub(crate) use reports::NewReport;
 pub(crate) use sessions::{OrgSeniority, SessionRow};
 pub(crate) use signed_copies::{NewRecord, StateLabel};
 pub(crate) use sites::{NewSite, Revision, SiteRow, ViewRow};
+pub(crate) use snapshots::{SharedPeople, Snapshot, SnapshotRow, Source};
 use sql::Db;
+pub(crate) use trust::SharedEntries;
 
 /// The database's file in the state directory.
 pub(crate) const FILE: &str = "relay.sqlite";

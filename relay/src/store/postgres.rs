@@ -28,12 +28,13 @@ use crate::config::DatabaseConfig;
 use crate::limits::{DATABASE_CHECK, DATABASE_DEADLINE, INSTANCE_CHECK};
 
 /// The migrations of the database, in order. Never change a released one; add another instead.
-const MIGRATIONS: [&str; 5] = [
+const MIGRATIONS: [&str; 6] = [
     include_str!("postgres-1.sql"),
     include_str!("postgres-2.sql"),
     include_str!("postgres-3.sql"),
     include_str!("postgres-4.sql"),
     include_str!("postgres-5.sql"),
+    include_str!("postgres-6.sql"),
 ];
 
 /// The channel of notifications.

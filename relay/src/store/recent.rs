@@ -142,6 +142,7 @@ mod tests {
             charter: vec![1],
             registration: vec![1],
             trust: vec![],
+            snapshot: None,
             signers,
             now: 1,
         };

@@ -8,14 +8,14 @@ use qb_portal::view::OrgRole;
 use super::orgs::{self, put_org};
 use super::signed_copies::part;
 use super::sql::{Db, values};
-use super::{Store, StoreError, trust};
+use super::{Snapshot, Store, StoreError, snapshots, trust};
 
 /// Tells one stored state of a site from another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Revision {
     /// When it was registered first. That changes if it is removed and registered again.
     pub(crate) made: u64,
-    changes: u64,
+    pub(super) changes: u64,
 }
 
 /// A site as it is stored.
@@ -39,6 +39,8 @@ pub(crate) struct NewSite {
     pub(crate) charter: Vec<u8>,
     pub(crate) registration: Vec<u8>,
     pub(crate) trust: Vec<TrustEntry>,
+    /// What follows from charter and trust log; none if the site is stored already.
+    pub(crate) snapshot: Option<Snapshot>,
     /// Keys of the owners who signed; they found the org if there is none. Empty if a fleet of the org admits the site.
     pub(crate) signers: Vec<PublicKey>,
     pub(crate) now: u64,
@@ -49,18 +51,19 @@ pub(super) fn revise(db: &mut Db<'_>, site: SiteId) -> Result<bool, StoreError> 
     Ok(db.execute("UPDATE sites SET revision = revision + 1 WHERE id = ?1", values![site])? > 0)
 }
 
-/// Deletes a site with all its rows, and the shared entries that only it had.
+/// Deletes a site with all its rows, and the shared entries and people that only it had.
 pub(super) fn delete_site(db: &mut Db<'_>, site: SiteId) -> Result<(), StoreError> {
     // Two removals at once would each leave the shared entries to the other's site.
     db.exclusive()?;
     revise(db, site)?;
     let newest = trust::newest_shared(db, site)?;
     db.execute("DELETE FROM sites WHERE id = ?1", values![site])?;
-    trust::release(db, newest)
+    trust::release(db, newest)?;
+    snapshots::release(db)
 }
 
 /// The number of the last entry of the roster of the site `?1`.
-const ROSTER_LAST: &str = "SELECT coalesce(max(number), 0) FROM roster WHERE site = ?1";
+pub(super) const ROSTER_LAST: &str = "SELECT coalesce(max(number), 0) FROM roster WHERE site = ?1";
 
 impl Store {
     /// All sites.
@@ -143,29 +146,36 @@ impl Store {
             )?;
             db.execute("UPDATE outbox SET org = ?2 WHERE site = ?1", values![site.id, &site.org])?;
             db.execute("DELETE FROM fleet_removals WHERE site = ?1", values![site.id])?;
-            trust::put(db, site.id, 0, &site.trust).map(|()| true)
+            trust::put(db, site.id, 0, &site.trust)?;
+            site.snapshot.iter().try_for_each(|snapshot| snapshots::put(db, snapshot)).map(|()| true)
         };
         self.write_and_note(register, move |recent, _| recent.forget_latest(id)).await
     }
 
     /// Stores the entries of a whole trust log from number `from` on, and earlier ones that the database has lost. Fails if
-    /// another instance has stored different ones there.
+    /// another instance has stored different ones there. `snapshot` is what follows from that log.
     pub(crate) async fn add_trust(
         &self,
         site: SiteId,
         from: usize,
         log: Vec<TrustEntry>,
+        snapshot: Snapshot,
     ) -> Result<(), StoreError> {
-        self.write(move |db| trust::put(db, site, from, &log)).await
+        self.write(move |db| {
+            trust::put(db, site, from, &log)?;
+            snapshots::put(db, &snapshot)
+        })
+        .await
     }
 
     /// Adds the entries of a roster that follow record `after`. Fails if the database has lost that one: nothing would
-    /// show the gap later.
+    /// show the gap later. `snapshot` is the site with these entries.
     pub(crate) async fn add_roster(
         &self,
         site: SiteId,
         after: u64,
         entries: Vec<RosterEntry>,
+        snapshot: Snapshot,
     ) -> Result<(), StoreError> {
         let sql = "INSERT INTO roster (site, number, log_time, envelope) VALUES (?1, ?2, ?3, ?4) ON CONFLICT DO NOTHING";
         self.write(move |db| {
@@ -175,7 +185,8 @@ impl Store {
             }
             entries.iter().try_for_each(|new| {
                 db.execute(sql, values![site, new.index, new.log_time.0, &new.envelope]).map(drop)
-            })
+            })?;
+            snapshots::put(db, &snapshot)
         })
         .await
     }
@@ -236,7 +247,7 @@ fn read_site(
     Ok(Some(SiteRow { org: head.text(0)?, revision, charter: head.bytes(3)?, trust: log, roster, is_behind }))
 }
 
-fn read_views(db: &mut Db<'_>, site: SiteId, after: u64) -> Result<Vec<ViewRow>, StoreError> {
+pub(super) fn read_views(db: &mut Db<'_>, site: SiteId, after: u64) -> Result<Vec<ViewRow>, StoreError> {
     // Audit records are left out by their names, which the index has, so that their rows are not read.
     let sql =
         "SELECT part, json, at_ms FROM views WHERE site = ?1 AND part NOT BETWEEN ?3 AND ?4 AND at_ms > ?2";

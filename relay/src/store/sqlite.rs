@@ -12,7 +12,7 @@ use super::{FILE, Job, StoreError};
 use crate::limits::{DATABASE_BATCH, DATABASE_CACHE_KIB, DATABASE_LOG_PAGES};
 
 /// The migrations of the database, in order. Never change a released one; add another instead.
-const MIGRATIONS: [&str; 9] = [
+const MIGRATIONS: [&str; 10] = [
     include_str!("schema-1.sql"),
     include_str!("schema-2.sql"),
     include_str!("schema-3.sql"),
@@ -22,6 +22,7 @@ const MIGRATIONS: [&str; 9] = [
     include_str!("schema-7.sql"),
     include_str!("schema-8.sql"),
     include_str!("schema-9.sql"),
+    include_str!("schema-10.sql"),
 ];
 
 pub(super) struct Sqlite(rusqlite::Connection);

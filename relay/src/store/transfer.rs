@@ -9,8 +9,8 @@ use super::postgres::{Postgres, Server, version};
 use super::sql::{Db, Value};
 use super::sqlite::Sqlite;
 
-/// Tables and their columns, those first that others refer to. Sessions, bundles and what running instances hold are not
-/// copied.
+/// Tables and their columns, those first that others refer to. Sessions, bundles, snapshots and what running instances hold
+/// are not copied.
 const TABLES: [(&str, &str); 6] = [
     ("orgs", "name, made_ms"),
     ("org_keys", "org, key, from_file, role"),
@@ -117,7 +117,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let db: &mut Db<'_> = &mut Sqlite::open(&dir.path().join("db")).unwrap();
         let sql = "SELECT t.name || '.' || c.name FROM sqlite_schema t, pragma_table_info(t.name) c
-                   WHERE t.type = 'table' AND t.name NOT IN ('sessions', 'used_nonces', 'bundles', 'bundle_pieces')";
+                   WHERE t.type = 'table' AND t.name NOT IN ('sessions', 'used_nonces', 'bundles', 'bundle_pieces',
+                                                             'snapshots', 'snapshot_people')";
         let mut left = db.all(sql, &[], |row| row.text::<String>(0)).unwrap();
         for (table, columns) in TABLES.into_iter().chain(OF_FLEETS).chain(OF_SITES) {
             left.retain(|name| columns.split(", ").all(|column| *name != format!("{table}.{column}")));

@@ -7,19 +7,21 @@
 //! Any entry may also be a row of `trust`, as releases up to 0.3 wrote it. Such a log is converted when it next grows.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use qb_model::dsse::Purpose;
-use qb_model::envelope::Envelope;
-use qb_model::trust::{TrustEntry, has_head, next_trust_head};
-use qb_model::{Digest, Millis, SiteId};
-use sha2::{Digest as _, Sha256};
+use qb_model::trust::{TrustEntry, has_head};
+use qb_model::{Digest, SiteId};
 
 use super::StoreError;
 use super::sites::revise;
 use super::sql::{Db, Row, damaged, values};
 
+mod shared;
 #[cfg(test)]
 mod tests;
+
+pub(crate) use shared::SharedEntries;
+use shared::{Numbered, Place, SEQUENCES, Sequence, is_of_fleet, link, partition, sequence};
 
 /// The length of the trust log of the site `?1`.
 pub(super) const LENGTH: &str =
@@ -30,10 +32,6 @@ pub(super) const LENGTH: &str =
 const SHARED_FROM: usize = 16;
 /// The most bytes of an encoded [`Place`].
 const PLACE_BYTES: usize = 30;
-
-/// An entry's number in the history, its audit index and its log time in milliseconds. Each is stored as the difference to
-/// the shared entry before it; that wraps, since a site's time can be set back.
-type Place = [u64; 3];
 
 /// The stored entries from number `from` of the history on. A placeholder has the number of the first entry that it stands for.
 ///
@@ -47,33 +45,41 @@ pub(super) fn read(db: &mut Db<'_>, site: SiteId, from: usize) -> Result<Vec<Tru
     // By number, each with whether it is shared.
     let mut all = BTreeMap::<u64, (TrustEntry, bool)>::new();
     for row in db.query(sql, values![site, from])? {
-        if let Some(newest) = row.optional(2, Row::id)? {
-            for (seq, entry) in read_shared(db, newest, &decode_places(&row)?)? {
+        if row.optional(2, Row::id)?.is_some() {
+            for (seq, entry) in read_shared(db, &row)?.numbered() {
                 all.entry(seq).or_insert((entry, true));
             }
         } else {
-            let entry =
-                postcard::from_bytes(&row.bytes(1)?).map_err(|_| damaged(1, "entry of a trust log"))?;
-            all.insert(row.number(0)?, (entry, false));
+            all.insert(row.number(0)?, (decode_entry(&row)?, false));
         }
     }
     let earlier = all.range(..from as u64).count();
-    let (mut log, mut follows_shared) = (Vec::<TrustEntry>::new(), false);
-    for (mut entry, is_shared) in all.into_values() {
-        if is_shared {
-            entry.parent = match log.last() {
-                // The same as its `head`, without parsing its envelope.
-                Some(last) if follows_shared => {
-                    next_trust_head(&last.parent, &last.digest, last.index, last.log_time)
-                }
-                Some(last) => last.head(),
-                None => site.0,
-            };
-        }
-        follows_shared = is_shared;
-        log.push(entry);
+    Ok(link(site, all.into_values()).split_off(earlier))
+}
+
+/// The whole stored log as [`SharedEntries::split`] divides it, without a copy of the fleet's entries. If another instance
+/// writes meanwhile, the two parts may not belong together.
+///
+/// # Errors
+/// As [`read`].
+pub(super) fn read_split(
+    db: &mut Db<'_>,
+    site: SiteId,
+) -> Result<(Vec<TrustEntry>, SharedEntries), StoreError> {
+    let own =
+        db.all("SELECT seq, entry FROM trust WHERE site = ?1 ORDER BY seq", values![site], decode_entry)?;
+    if own.iter().any(is_of_fleet) {
+        return Ok(SharedEntries::split(&read(db, site, 0)?));
     }
-    Ok(log.split_off(earlier))
+    match db.first("SELECT entries, places, newest FROM trust_places WHERE site = ?1", values![site])? {
+        Some(row) => Ok((own, read_shared(db, &row)?)),
+        None => Ok((own, SharedEntries::of(&[]))),
+    }
+}
+
+/// The entry in a row that begins with its number and its bytes.
+fn decode_entry(row: &Row) -> Result<TrustEntry, StoreError> {
+    postcard::from_bytes(&row.bytes(1)?).map_err(|_| damaged(1, "entry of a trust log"))
 }
 
 /// The places in a row that begins with their number and their bytes.
@@ -85,40 +91,30 @@ fn decode_places(row: &Row) -> Result<Vec<Place>, StoreError> {
         .ok_or_else(|| damaged(1, "places in a trust log"))
 }
 
-/// The shared entries up to `newest` with their numbers, at these places. Their parents are zeros.
-fn read_shared(
-    db: &mut Db<'_>,
-    newest: [u8; 32],
-    places: &[Place],
-) -> Result<Vec<(u64, TrustEntry)>, StoreError> {
+/// The shared entries of a row that has the columns `entries`, `places` and `newest`. They are read only if no site has
+/// them in memory.
+fn read_shared(db: &mut Db<'_>, row: &Row) -> Result<SharedEntries, StoreError> {
+    let (places, newest) = (decode_places(row)?, row.id(2)?);
+    let entries = SEQUENCES.get(&newest).map_or_else(|| read_sequence(db, newest), Ok)?;
+    if entries.len() != places.len() || entries.last().is_none_or(|last| last.id != newest) {
+        return Err(StoreError::Failed("it lacks a fleet's entries of this site's trust log".to_owned()));
+    }
+    Ok(SharedEntries::new(entries, &places))
+}
+
+/// The shared entries up to `newest`. Their ids are computed, so damage changes the last one.
+fn read_sequence(db: &mut Db<'_>, newest: [u8; 32]) -> Result<Arc<Sequence>, StoreError> {
     let sql = "WITH RECURSIVE chain AS (
                    SELECT previous, number, digest, envelope FROM trust_shared WHERE id = ?1
                    UNION ALL SELECT s.previous, s.number, s.digest, s.envelope
                    FROM chain c JOIN trust_shared s ON s.id = c.previous WHERE s.number < c.number
                ) SELECT digest, envelope FROM chain ORDER BY number";
-    let rows = db.query(sql, values![newest])?;
-    if rows.len() != places.len() {
-        return Err(StoreError::Failed("it lacks a fleet's entries of this site's trust log".to_owned()));
-    }
-    let (mut at, mut entries) = ([0_u64; 3], Vec::new());
-    for (row, place) in rows.iter().zip(places) {
-        at = std::array::from_fn(|part| at[part].wrapping_add(place[part]));
-        let [seq, index, time] = at;
-        let (digest, envelope) = (Digest(row.id(0)?), row.bytes(1)?);
-        entries.push((
-            seq,
-            TrustEntry { parent: Digest([0; 32]), digest, index, log_time: Millis(time), envelope },
-        ));
-    }
-    Ok(entries)
+    let rows = db.all(sql, values![newest], |row| Ok((Digest(row.id(0)?), row.bytes(1)?)))?;
+    Ok(sequence(rows.iter().map(|(digest, envelope)| (*digest, envelope.as_slice()))))
 }
 
 fn other_log() -> StoreError {
     StoreError::Failed("it holds another trust log of this site".to_owned())
-}
-
-fn is_of_fleet(entry: &TrustEntry) -> bool {
-    Envelope::parse(&entry.envelope).is_ok_and(|envelope| envelope.purpose() == Purpose::FleetEntry)
 }
 
 /// Stores the entries of a whole, verified log from number `from` on, and earlier ones that the database has lost.
@@ -127,9 +123,7 @@ fn is_of_fleet(entry: &TrustEntry) -> bool {
 /// The database fails, or has different entries there.
 pub(super) fn put(db: &mut Db<'_>, site: SiteId, from: usize, log: &[TrustEntry]) -> Result<(), StoreError> {
     revise(db, site)?;
-    let numbers =
-        log.iter().scan(0, |next: &mut u64, entry| Some(std::mem::replace(next, *next + entry.span())));
-    let (mut shared, mut own): (Vec<_>, Vec<_>) = numbers.zip(log).partition(|(_, entry)| is_of_fleet(entry));
+    let (mut shared, mut own) = partition(log);
     if shared.len() < SHARED_FROM || db.has_older_instances()? {
         own.append(&mut shared);
     }
@@ -164,16 +158,10 @@ pub(super) fn put(db: &mut Db<'_>, site: SiteId, from: usize, log: &[TrustEntry]
 
 /// Stores a site's places of these entries, and the entries that no other site has brought. If another instance releases
 /// one of them meanwhile, a foreign key fails one of the two transactions.
-fn put_shared(db: &mut Db<'_>, site: SiteId, entries: &[(u64, &TrustEntry)]) -> Result<(), StoreError> {
-    let (mut ids, mut places, mut last) = (Vec::<[u8; 32]>::new(), Vec::<Place>::new(), [0_u64; 3]);
-    for (seq, entry) in entries {
-        let hash = Sha256::new().chain_update(ids.last().copied().unwrap_or_default());
-        ids.push(hash.chain_update(entry.digest.0).chain_update(&entry.envelope).finalize().into());
-        let at = [*seq, entry.index, entry.log_time.0];
-        places.push(std::array::from_fn(|part| at[part].wrapping_sub(last[part])));
-        last = at;
-    }
-    let Some(newest) = ids.last().copied() else { return Ok(()) };
+fn put_shared(db: &mut Db<'_>, site: SiteId, entries: &[Numbered<'_>]) -> Result<(), StoreError> {
+    let shared = SharedEntries::of(entries);
+    let ids = Vec::from_iter(shared.sequence.iter().map(|entry| entry.id));
+    let Some((&newest, &(last, _))) = ids.last().zip(entries.last()) else { return Ok(()) };
     // A stored entry has all that precede it.
     let mut known = ids.len();
     while known > 0
@@ -181,18 +169,18 @@ fn put_shared(db: &mut Db<'_>, site: SiteId, entries: &[(u64, &TrustEntry)]) -> 
     {
         known -= 1;
     }
-    for (number, (_, entry)) in entries.iter().enumerate().skip(known) {
+    for (number, entry) in shared.sequence.iter().enumerate().skip(known) {
         let sql =
             "INSERT INTO trust_shared (id, previous, number, digest, envelope) VALUES (?1, ?2, ?3, ?4, ?5)
                    ON CONFLICT DO NOTHING";
         let previous = ids[..number].last().copied();
-        db.execute(sql, values![ids[number], previous, number, entry.digest, &entry.envelope])?;
+        db.execute(sql, values![entry.id, previous, number, entry.digest, &entry.envelope])?;
     }
-    let places = zstd::bulk::compress(&postcard::to_stdvec(&places).unwrap_or_default(), 0)
-        .map_err(|error| StoreError::Failed(error.to_string()))?;
+    let places =
+        zstd::bulk::compress(&shared.places, 0).map_err(|error| StoreError::Failed(error.to_string()))?;
     let sql =
         "INSERT INTO trust_places (site, newest, entries, next_seq, places) VALUES (?1, ?2, ?3, ?4, ?5)";
-    db.execute(sql, values![site, newest, entries.len(), last[0] + 1, &places]).map(drop)
+    db.execute(sql, values![site, newest, entries.len(), last + 1, &places]).map(drop)
 }
 
 /// The id of a site's newest shared entry; none if it shares none.

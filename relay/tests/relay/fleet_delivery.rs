@@ -3,7 +3,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use qb_model::action::Action;
+use qb_model::action::{Action, Role};
+use qb_model::attest::Attestation;
 use qb_model::fleet::checkpoint::Checkpoint;
 use qb_model::fleet::entry::Body;
 use qb_model::fleet::log::{FleetLog, Retention};
@@ -16,10 +17,10 @@ use qb_relay::Timing;
 
 use crate::agent::FakeAgent;
 use crate::alerts::webhook;
-use crate::client::{eventually, soon};
-use crate::fleet::{MIRA, PEOPLE, healthy_canaries};
+use crate::client::{Client, eventually, soon};
+use crate::fleet::{MIRA, PEOPLE, add_person, healthy_canaries};
 use crate::fleet_access::fleet_at;
-use crate::site::{key, now, public};
+use crate::site::{OLGA, key, now, public};
 use crate::world::{World, timing};
 
 #[tokio::test]
@@ -53,6 +54,30 @@ async fn a_dark_site_gets_its_part_and_the_canarys_result_after_a_restart() {
         fleet.report(&nice).await.filter(|last| last.fleet.is_none())
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_sites_trust_log_is_served_whole_and_grows_after_a_restart() {
+    let mut world = World::new().await;
+    let mut fleet = fleet_at(&world).await;
+    let lyon = fleet.site(1, "lyon", "south").await;
+    for numbers in [10..30, 30..32] {
+        let last = numbers.end - 1;
+        fleet.mira = Client::log_in(&world, PEOPLE, MIRA).await;
+        for number in numbers {
+            fleet.append(add_person(&format!("person-{number}"), number, Role::Viewer, "")).await;
+        }
+        let agent = FakeAgent::with(&lyon, (101, last.into()), &world.url, world.key, true).up().await;
+        fleet.confirmed_by(&lyon).await;
+        drop(agent);
+
+        world.restart().await;
+        let olga = Client::log_in(&world, 1, OLGA).await;
+        let served: Attestation = olga.get("/v1/sites/lyon/attestation").await.read();
+        assert_eq!(served.decode().unwrap().trust, lyon.lock().trust().log());
+        let person = Client::log_in(&world, PEOPLE, last).await;
+        assert_eq!(person.get("/v1/sites/lyon").await.status, 200);
+    }
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use qb_model::envelope::Envelope;
 use qb_model::trust::TrustEntry;
 use qb_model::{Digest, Millis, SiteId};
 
-use super::{LENGTH, put, read};
+use super::{LENGTH, SharedEntries, put, read, read_split};
 use crate::store::sites::delete_site;
 use crate::store::sql::{Db, values};
 use crate::store::sqlite::Sqlite;
@@ -56,6 +56,11 @@ fn assert_stored(db: &mut Db<'_>, number: u8, log: &[TrustEntry]) {
     for from in [0, 1, log.len() / 2, log.len() - 1, log.len()] {
         assert_eq!(read(db, site(number), from).expect("a log"), &log[from..], "site {number} from {from}");
     }
+    let ((own, shared), (held_own, held)) =
+        (read_split(db, site(number)).expect("a log"), SharedEntries::split(log));
+    assert_eq!(shared.merge(site(number), &own), log, "site {number}");
+    assert_eq!(shared.log_digest(&own), held.log_digest(&held_own), "site {number}");
+    assert!(std::sync::Arc::ptr_eq(&shared.sequence, &held.sequence), "site {number}");
 }
 
 #[test]
