@@ -126,7 +126,7 @@ impl Site for RelayDoor {
     }
 
     async fn attestation(&self) -> Answer<Attestation> {
-        reads::attestation(self.site()?).await
+        reads::attestation(&self.relay.store, self.site()?).await
     }
 
     async fn charter(&self) -> Answer<String> {

@@ -22,6 +22,7 @@ use crate::site::LiveSite;
 use crate::site::alerts;
 use crate::site::packed::PackedSite;
 use crate::site::views::ViewKind;
+use crate::store::Store;
 
 /// A view, and when it was read if it is not current.
 pub(super) struct Seen<T> {
@@ -189,12 +190,18 @@ pub(super) fn admins(site: &LiveSite) -> Vec<AdminView> {
 ///
 /// While the site is offline it comes with the relay's own trust log if that is longer, so that clients can remove an
 /// administrator whose audit record was not copied any more.
-pub(super) async fn attestation(site: &LiveSite) -> Answer<Attestation> {
-    let stored = match view::<Attestation>(site, ViewKind::Attestation).await {
+pub(super) async fn attestation(store: &Store, site: &LiveSite) -> Answer<Attestation> {
+    let (held, at) = match view::<Attestation>(site, ViewKind::Attestation).await {
         Ok(Seen { value, stale: None }) => return Ok(value),
-        Ok(Seen { value, .. }) => Some(value),
-        Err(problem) if problem.code == qb_portal::error::code::UNAVAILABLE && !site.is_unfounded() => None,
+        Ok(Seen { value, stale: Some(at) }) => (Ok(value), at),
+        Err(problem) if problem.code == qb_portal::error::code::UNAVAILABLE => (Err(problem), 0),
         Err(problem) => return Err(problem),
+    };
+    let newer = store.attestation(site.id(), at).await?;
+    let newer = newer.and_then(|json| serde_json::from_slice::<Attestation>(&json).ok());
+    let stored = match newer.map_or(held, Ok) {
+        Err(problem) if site.is_unfounded() => return Err(problem),
+        found => found.ok(),
     };
     let verified = site.verified().unpack();
     let own = Attestation::from(&Proof {

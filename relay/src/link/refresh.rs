@@ -32,10 +32,13 @@ pub(crate) async fn refresh_views(relay: Arc<Relay>, site: Arc<LiveSite>) {
             (generation, channels, copier) = (relay.store.generation(), None, Default::default());
         }
         let new = Box::pin(read_all(&site)).await;
-        if !new.is_empty()
-            && let Err(error) = relay.store.put_views(site.id(), new).await
-        {
-            tracing::warn!(site = %site.name, %error, "cannot store the site's views");
+        let attested =
+            new.iter().find(|(part, ..)| *part == ViewKind::Attestation.name()).map(|(.., at)| *at);
+        if !new.is_empty() {
+            match relay.store.put_views(site.id(), new).await {
+                Ok(()) => site.views.release_attestation(attested.unwrap_or_default()),
+                Err(error) => tracing::warn!(site = %site.name, %error, "cannot store the site's views"),
+            }
         }
         Box::pin(copier.refresh(&relay.store, &site)).await;
         Box::pin(crate::notify::read_channels(&relay, &site, &mut channels)).await;

@@ -88,7 +88,8 @@ impl ViewKind {
     }
 }
 
-/// The last views of a site, with when they were read.
+/// The last views of a site, with when they were read. The attestation has the whole trust log, so it is here only until the
+/// database has it.
 #[derive(Default)]
 pub(crate) struct StoredViews {
     views: Mutex<BTreeMap<ViewKind, (Bytes, u64)>>,
@@ -110,10 +111,11 @@ impl StoredViews {
         }
     }
 
-    /// When the view was read that is oldest; 0 if one is missing.
+    /// When the view was read that is oldest, apart from the attestation; 0 if one is missing.
     pub(crate) fn oldest(&self) -> u64 {
         let views = self.views.lock();
-        ViewKind::ALL.iter().map(|part| views.get(part).map_or(0, |(_, at)| *at)).min().unwrap_or_default()
+        let held = ViewKind::ALL.iter().filter(|part| **part != ViewKind::Attestation);
+        held.map(|part| views.get(part).map_or(0, |(_, at)| *at)).min().unwrap_or_default()
     }
 
     /// Stores a view. False if the bytes are not a valid view.
@@ -128,6 +130,11 @@ impl StoredViews {
             views.insert(part, (json, at));
         }
         valid
+    }
+
+    /// Drops the attestation, unless it was read after the one that the database now has from the time `stored`.
+    pub(crate) fn release_attestation(&self, stored: u64) {
+        self.views.lock().retain(|part, (_, at)| *part != ViewKind::Attestation || *at > stored);
     }
 
     /// A view and when it was read.

@@ -197,9 +197,15 @@ impl Store {
         self.read(move |db| Ok(db.all(sql, values![site, index], |row| row.bytes(0))?.pop())).await
     }
 
-    /// The views of a site that were read after a time.
+    /// The views of a site that were read after a time, without its attestation.
     pub(crate) async fn views(&self, site: SiteId, after: u64) -> Result<Vec<ViewRow>, StoreError> {
         self.read(move |db| read_views(db, site, after)).await
+    }
+
+    /// The JSON of a site's last attestation, if it was read after a time.
+    pub(crate) async fn attestation(&self, site: SiteId, after: u64) -> Result<Option<Vec<u8>>, StoreError> {
+        let sql = "SELECT json FROM views WHERE site = ?1 AND part = 'attestation' AND at_ms > ?2";
+        self.read(move |db| Ok(db.all(sql, values![site, after], |row| row.bytes(0))?.pop())).await
     }
 
     /// Stores the last views of a site.
@@ -248,9 +254,9 @@ fn read_site(
 }
 
 pub(super) fn read_views(db: &mut Db<'_>, site: SiteId, after: u64) -> Result<Vec<ViewRow>, StoreError> {
-    // Audit records are left out by their names, which the index has, so that their rows are not read.
-    let sql =
-        "SELECT part, json, at_ms FROM views WHERE site = ?1 AND part NOT BETWEEN ?3 AND ?4 AND at_ms > ?2";
+    // Audit records and the attestation are left out by their names, which the index has, so that their rows are not read.
+    let sql = "SELECT part, json, at_ms FROM views
+               WHERE site = ?1 AND part NOT BETWEEN ?3 AND ?4 AND part <> 'attestation' AND at_ms > ?2";
     db.all(sql, values![site, after, part(0), part(u64::MAX)], |row| {
         Ok((row.text(0)?, row.bytes(1)?, row.number(2)?))
     })

@@ -61,6 +61,8 @@ async fn a_dark_site_shows_its_last_state_and_since_when() {
     let view: SiteView = olga.get("/v1/sites/plant").await.read();
     assert_eq!(view.waiting_on[0].code, "relay.stale");
     assert_eq!(view.head.index, head["index"].as_u64().unwrap());
+    let stored = olga.get("/v1/sites/plant/attestation").await.json();
+    assert_eq!((&stored["founding"], &stored["trust"]), (&proof["founding"], &proof["trust"]));
     // With a link again the alarm is over.
     let _agent = FakeAgent::with(&site, (101, 2), &world.url, world.key, true).up().await;
     eventually("no alarm", || async {
