@@ -61,13 +61,13 @@ async fn a_sites_trust_log_is_served_whole_and_grows_after_a_restart() {
     let mut world = World::new().await;
     let mut fleet = fleet_at(&world).await;
     let lyon = fleet.site(1, "lyon", "south").await;
-    for numbers in [10..30, 30..32] {
+    for numbers in [10_u8..30, 30..32] {
         let last = numbers.end - 1;
         fleet.mira = Client::log_in(&world, PEOPLE, MIRA).await;
         for number in numbers {
             fleet.append(add_person(&format!("person-{number}"), number, Role::Viewer, "")).await;
         }
-        let agent = FakeAgent::with(&lyon, (101, last.into()), &world.url, world.key, true).up().await;
+        let agent = FakeAgent::with(&lyon, (101, u64::from(last)), &world.url, world.key, true).up().await;
         fleet.confirmed_by(&lyon).await;
         drop(agent);
 
