@@ -4,13 +4,14 @@ import './window.ts';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { NodeView } from '../src/api/schema.ts';
-import { readSchedule, type ScheduleFields, scheduleFields } from '../src/dialogs/operations/schedule.ts';
+import { readSchedule, scheduleFields } from '../src/dialogs/operations/schedule.ts';
 import type { Action } from '../src/signed/intent.ts';
 import type { VerifiedSite } from '../src/signed/site.ts';
 import { calendarEntries } from '../src/state/calendar/entries.ts';
 import { endOfRounds, partsByIntent } from '../src/state/calendar/orders.ts';
 import { openings, parseWindow, type Window } from '../src/state/calendar/window.ts';
 import { DAY, HOUR, isoDate, type Span } from '../src/state/calendar/zone.ts';
+import type { ScheduleFields } from '../src/state/forminput.ts';
 import { admitting, digestOfStep, filled, newKey, siteAfter } from './history.ts';
 
 /** A Saturday. Summer time begins in Europe on 28 March. */

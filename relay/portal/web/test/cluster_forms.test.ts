@@ -6,7 +6,6 @@ import test from 'node:test';
 import { createElement } from 'preact';
 import { render } from 'preact-render-to-string';
 import type { ClusterView } from '../src/api/schema.ts';
-import type { ClusterInput } from '../src/dialogs/cluster/forms.ts';
 import { fillForm } from '../src/dialogs/forms.ts';
 import { signedCopy } from '../src/signed/backups.ts';
 import { base64 } from '../src/signed/bytes.ts';
@@ -16,6 +15,7 @@ import { type Choice, nextVersion } from '../src/state/cluster/addons.ts';
 import { type AddonSpec, CATALOGUE } from '../src/state/cluster/catalogue.ts';
 import { upgradeBlockers } from '../src/state/cluster/upgrade.ts';
 import { differenceOf } from '../src/state/differences/all.ts';
+import type { ClusterInput } from '../src/state/forminput.ts';
 import { bundleFile, keyFrom, publicOf } from './cluster/signed.ts';
 import { bytes, digestOfStep, id, siteAfter } from './history.ts';
 

@@ -9,7 +9,7 @@ import { type Action, parseIntent } from '../src/signed/intent.ts';
 import { type Change, draftIntent } from '../src/signed/orders.ts';
 import { byKey, sorted } from '../src/signed/schema.ts';
 import type { VerifiedSite } from '../src/signed/site.ts';
-import type { FormInput } from '../src/state/app.ts';
+import type { FormInput } from '../src/state/forminput.ts';
 import { charterOf, digestNow, secretOf, TestChain, ZERO } from './chain.ts';
 import { publicOf } from './cluster/signed.ts';
 import { FIRST, id } from './ids.ts';

@@ -17,8 +17,8 @@ import { TASK_FORMS } from '../src/pages/tasks/page.tsx';
 import type { Action, ActionName, Actions } from '../src/signed/actions.ts';
 import { keyText } from '../src/signed/keytext.ts';
 import type { VerifiedSite } from '../src/signed/site.ts';
-import type { Presets } from '../src/state/app.ts';
 import { differenceOf } from '../src/state/differences/all.ts';
+import type { Presets } from '../src/state/forminput.ts';
 import { COMMANDS, formOfCommand } from '../src/state/remedies.ts';
 import { admitting, chainAfter, digestOfStep, expected, filled, id, newKey, siteAfter } from './history.ts';
 

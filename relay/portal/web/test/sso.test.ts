@@ -5,7 +5,6 @@ import assert from 'node:assert/strict';
 import { generateKeyPairSync, type KeyObject, sign } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import test from 'node:test';
-import type { SsoInput } from '../src/dialogs/sso/forms.tsx';
 import type { SsoKey, SsoProvider } from '../src/signed/actions.ts';
 import { base64url, type Bytes, text, unbase64, utf8 } from '../src/signed/bytes.ts';
 import { digestOf, INTENT } from '../src/signed/dsse.ts';
@@ -21,6 +20,7 @@ import { type Credential, loginSigner, nonceOf, personOf, readCredential, signWi
 import { parseJwks } from '../src/signed/sso/jwks.ts';
 import { authorLabel } from '../src/signed/sso/names.ts';
 import { differenceOf } from '../src/state/differences/all.ts';
+import type { SsoInput } from '../src/state/forminput.ts';
 import { isSsoStep } from '../src/state/sso/login.ts';
 import { ACCEPTED, cliKey, recordText, REJECTED, secretOf, TestChain, trustAfter, ZERO } from './chain.ts';
 import { publicOf as publicKeyOf } from './cluster/signed.ts';

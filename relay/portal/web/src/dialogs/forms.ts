@@ -1,8 +1,8 @@
 // The table of all forms that sign.
 
 import { asProblem } from '../api/client.ts';
-import type { FormInput } from '../state/app.ts';
 import type { SiteData } from '../state/data.ts';
+import type { FormInput } from '../state/forminput.ts';
 import { loadBundles, loadVerified } from '../state/verified.ts';
 import { acknowledge, silence, threshold, unsilence } from './alerts.tsx';
 import { authorize, reauthorize } from './authorize.tsx';

@@ -1,14 +1,8 @@
 // What the page knows of itself: where it is, its theme, the time, what it says aloud.
 
 import { computed, effect, signal } from '@preact/signals';
-import type { ClusterInput } from '../dialogs/cluster/forms.ts';
-import type { PeopleInput } from '../dialogs/people/forms.ts';
-import type { SsoInput } from '../dialogs/sso/forms.tsx';
-import type { DrainText } from '../dialogs/operations/drain.tsx';
-import type { OperationsInput } from '../dialogs/operations/forms.ts';
-import type { ActionName, Actions, NodeRole } from '../signed/intent.ts';
-import type { Values } from '../signed/objects.ts';
-import type { NodeRef } from '../signed/site.ts';
+import type { ActionName } from '../signed/intent.ts';
+import type { FormInput, Presets } from './forminput.ts';
 
 /** Milliseconds; moves twice a second while somebody looks. */
 export const now = signal(Date.now());
@@ -92,31 +86,6 @@ export function say(sentence: string): void {
   lastSaid = Date.now();
   said.value = sentence;
 }
-
-/** Fields of an order by their paths, as a person would type them: names for nodes, `2h` for a duration, one line per element. */
-export type Presets = Readonly<Record<string, string>>;
-
-/** A form that signs: what it was opened for and, in the optional members, what was typed or chosen in it since. */
-export type FormInput =
-  | { kind: 'order'; order: ActionName; fields?: Presets; confirmation?: string }
-  | OperationsInput
-  | PeopleInput
-  | SsoInput
-  | ClusterInput
-  | { kind: 'proposal'; id: string; digest: string; verb: 'approve' | 'close'; confirmation?: string; words?: Record<string, string> }
-  | { kind: 'silence'; rule: string | null; subject: string | null; hours?: number; reason?: string }
-  | { kind: 'unsilence'; rule: string | null; subject: string | null }
-  | { kind: 'acknowledge'; rule: string; subject: string; since: number }
-  | { kind: 'threshold'; rule: string; warning?: string; critical?: string }
-  | { kind: 'pause-healing'; paused: boolean }
-  | { kind: 'healing'; budget?: string; cordon?: string; replace?: string }
-  | ({ kind: 'maintenance' } & Partial<Actions['maintenance.set']>)
-  | { kind: 'authorize'; nodes: NodeRef[]; words?: string }
-  | { kind: 'reauthorize'; node: NodeRef; words?: string }
-  | { kind: 'attach'; nodes: NodeRef[]; cluster?: string; manual?: boolean; count?: number; roles?: Record<string, NodeRole | null> }
-  | { kind: 'detach'; cluster: string; nodes: NodeRef[]; confirmation?: string; drain?: DrainText }
-  | { kind: 'create'; name?: string; bundle?: string; networks?: { pods: string; services: string; endpoints: string; cni: string } }
-  | { kind: 'label'; node: NodeRef; edited?: { from: Values; text: string } };
 
 /** The dialog that is open. */
 export type Dialog =

@@ -1,7 +1,7 @@
 // The form that does what a `qb` command does, so that a remedy can be a button.
 
 import type { ActionName } from '../signed/actions.ts';
-import type { Presets } from './app.ts';
+import type { Presets } from './forminput.ts';
 
 /** The words after `qb`, the order, and the fields that its arguments preset. `nodes` takes all the rest. */
 export const COMMANDS: Record<string, [ActionName, ...string[]]> = {

@@ -3,7 +3,8 @@
 import { type ComponentChildren, createContext } from 'preact';
 import { useContext } from 'preact/hooks';
 import type { ActionName } from '../signed/actions.ts';
-import { openOrder, type Presets, route } from '../state/app.ts';
+import { openOrder, route } from '../state/app.ts';
+import type { Presets } from '../state/forminput.ts';
 import { formOfCommand } from '../state/remedies.ts';
 
 interface OrderButtonProps {

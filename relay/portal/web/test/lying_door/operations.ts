@@ -1,6 +1,6 @@
 // What a person does in the forms for channels, backup targets and maintenance.
 
-import type { OperationsInput } from '../../src/dialogs/operations/forms.ts';
+import type { OperationsInput } from '../../src/state/forminput.ts';
 import type { Case } from './cases.ts';
 
 /** The site's own first door. No message needs to arrive. */

@@ -5,7 +5,7 @@ import { dirname } from 'node:path';
 import type { IntentView } from '../../src/api/schema.ts';
 import type { ActionName } from '../../src/signed/actions.ts';
 import { keyText } from '../../src/signed/keytext.ts';
-import type { Presets } from '../../src/state/app.ts';
+import type { Presets } from '../../src/state/forminput.ts';
 import type { Case } from './cases.ts';
 import { honest } from './door.ts';
 

@@ -1,8 +1,8 @@
 // What a person does in the forms for people and their keys.
 
 import { generateKeyPairSync } from 'node:crypto';
-import type { PeopleInput } from '../../src/dialogs/people/forms.ts';
 import { keyText, keyWords } from '../../src/signed/keytext.ts';
+import type { PeopleInput } from '../../src/state/forminput.ts';
 import type { Case } from './cases.ts';
 import { door } from './door.ts';
 

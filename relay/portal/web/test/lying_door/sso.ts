@@ -3,7 +3,7 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
-import type { SsoInput } from '../../src/dialogs/sso/forms.tsx';
+import type { SsoInput } from '../../src/state/forminput.ts';
 import type { Case } from './cases.ts';
 
 const { QB_SOCKET = '' } = process.env;

@@ -4,10 +4,11 @@ import type { ComponentChildren } from 'preact';
 import { capabilities } from '../../signed/drivers.ts';
 import type { Values } from '../../signed/objects.ts';
 import type { Software } from '../../signed/software.ts';
-import { dialog, type FormInput } from '../../state/app.ts';
+import { dialog } from '../../state/app.ts';
 import type { OptionSpec } from '../../state/cluster/catalogue.ts';
 import type { Blocker } from '../../state/cluster/upgrade.ts';
 import { normalValue, optionHelp, wordsOf } from '../../state/cluster/values.ts';
+import type { FormInput } from '../../state/forminput.ts';
 import { Icon } from '../../ui/icons.tsx';
 import { SelectField, TextField } from '../controls.tsx';
 

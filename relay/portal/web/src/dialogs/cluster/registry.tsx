@@ -12,10 +12,6 @@ import { SecretNotice } from '../operations/secret.tsx';
 import { attempt, FILE_BYTES, flags, quoted, readCertificates, refuse } from '../operations/typed.ts';
 import { Notice } from './parts.tsx';
 
-export type RegistryInput =
-  | { kind: 'registry'; cluster: string; host?: string; mirrors?: string; mirrorsOnly?: boolean; trust?: string; insecure?: boolean; removes?: boolean }
-  | { kind: 'registry-login'; cluster: string; host?: string; user?: string; password?: string; removes?: boolean; consent?: string };
-
 const MAX_MIRRORS = 16;
 
 function hostOf(site: VerifiedSite, cluster: string, typed: string): string {

@@ -3,13 +3,12 @@
 import { ChannelResult } from '../../pages/operations/channels.tsx';
 import { hasSecret, named } from '../../signed/operations.ts';
 import type { VerifiedSite } from '../../signed/site.ts';
+import type { ChannelFields, ChannelText } from '../../state/forminput.ts';
 import { CheckField, Picker, SelectField, TextField } from '../controls.tsx';
 import { defineForm } from '../form.ts';
-import { CHANNEL_TYPES, type ChannelFields, type ChannelText, channelCommand, channelFields, readChannel } from './channelsettings.ts';
-import { checkName, chosenHolders, edited, HoldersField, keepsSecret, requireCovered, type SecretInput, SecretNotice, sealing, secretFlags } from './secret.tsx';
+import { CHANNEL_TYPES, channelCommand, channelFields, readChannel } from './channelsettings.ts';
+import { checkName, chosenHolders, edited, HoldersField, keepsSecret, requireCovered, SecretNotice, sealing, secretFlags } from './secret.tsx';
 import { attempt } from './typed.ts';
-
-export type ChannelInput = ({ kind: 'channel' } & SecretInput & Partial<ChannelFields>) | { kind: 'channel-test'; name: string };
 
 interface FieldsProps {
   fields: ChannelFields;

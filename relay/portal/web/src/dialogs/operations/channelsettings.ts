@@ -3,6 +3,7 @@
 import type { Channel } from '../../signed/operations.ts';
 import { parseHours } from '../../state/calendar/window.ts';
 import { MINUTE } from '../../state/calendar/zone.ts';
+import type { ChannelFields } from '../../state/forminput.ts';
 import { durationText, parseDuration } from '../times.ts';
 import type { Described } from './secret.tsx';
 import { flags, parsed, readCertificates, readName, readUrl, refuse } from './typed.ts';
@@ -29,9 +30,6 @@ export const CHANNEL_TYPES: ReadonlyMap<string, ChannelType> = new Map<string, C
   ['opsgenie', { label: 'Opsgenie', secret: 'API key', keepsAlerts: true, defaultUrl: 'https://api.opsgenie.com' }],
   ['alertmanager', { label: 'Alertmanager', secret: 'Token or USER:PASSWORD (optional)', keepsAlerts: true }],
 ]);
-
-export type ChannelText = 'name' | 'type' | 'url' | 'login' | 'tenant' | 'user' | 'secret' | 'trust' | 'to' | 'sender' | 'severity' | 'hours' | 'after' | 'repeat' | 'alive';
-export type ChannelFields = Record<ChannelText, string> & { clusters: readonly string[] };
 
 const minutesText = (minutes = 0): string => (minutes === 0 ? '' : durationText(minutes * MINUTE));
 

@@ -2,15 +2,12 @@
 
 import type { DrainChoices } from '../../signed/actions.ts';
 import { changedFields, members } from '../../signed/objects.ts';
+import type { DrainText } from '../../state/forminput.ts';
 import { timeText } from '../../state/maintenance.ts';
 import { SelectField, TextField } from '../controls.tsx';
 import { defineForm } from '../form.ts';
 import { parseDuration } from '../times.ts';
 import { attempt, flags, refuse } from './typed.ts';
-
-/** Empty leaves a choice open. */
-export type DrainText = Partial<Record<keyof DrainChoices, string>>;
-export type DrainInput = { kind: 'drain-policy' } & DrainText;
 
 const DRAIN_POLICY = 'policy for drains';
 const MAX_TIMEOUT_S = 7 * 86_400;

@@ -1,12 +1,11 @@
 // The forms for channels, backup targets and maintenance.
 
+import type { OperationsInput } from '../../state/forminput.ts';
 import type { Form } from '../form.ts';
-import { type ChannelInput, channel, testChannel } from './channel.tsx';
-import { type DrainInput, drainPolicy } from './drain.tsx';
-import { type MaintainInput, maintain } from './maintain.tsx';
-import { type TargetInput, target } from './target.tsx';
-
-export type OperationsInput = ChannelInput | TargetInput | MaintainInput | DrainInput;
+import { channel, testChannel } from './channel.tsx';
+import { drainPolicy } from './drain.tsx';
+import { maintain } from './maintain.tsx';
+import { target } from './target.tsx';
 
 export const OPERATIONS_FORMS: { [K in OperationsInput['kind']]: Form<K> } = {
   channel,

@@ -2,18 +2,17 @@
 
 import type { Task } from '../../signed/actions.ts';
 import type { VerifiedSite } from '../../signed/site.ts';
-import { type Presets, sitePath } from '../../state/app.ts';
+import { sitePath } from '../../state/app.ts';
 import { siteWindow, TASKS } from '../../state/calendar/orders.ts';
 import { WEEKDAYS } from '../../state/calendar/window.ts';
 import { clockText, dayAt, dayText, hoursText, isoDate } from '../../state/calendar/zone.ts';
 import { byName, plural } from '../../state/format.ts';
+import type { MaintainInput, Presets, ScheduleFields, ScheduleText } from '../../state/forminput.ts';
 import { Confirmation, Picker, SelectField, TextField, unconfirmed } from '../controls.tsx';
 import { defineForm } from '../form.ts';
 import { DrainFields } from './drain.tsx';
-import { dayName, drains, ORDER_NODES, readSchedule, type Scheduled, type ScheduleFields, type ScheduleText, scheduleFields, selection } from './schedule.ts';
+import { dayName, drains, ORDER_NODES, readSchedule, type Scheduled, scheduleFields, selection } from './schedule.ts';
 import { attempt } from './typed.ts';
-
-export type MaintainInput = { kind: 'maintain'; confirmation?: string } & Partial<ScheduleFields>;
 
 interface FieldsProps {
   site: VerifiedSite;

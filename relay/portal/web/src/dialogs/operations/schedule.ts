@@ -13,8 +13,9 @@ import { allDone, defaultZone, endOfRounds, partsByIntent, runs, siteWindow, win
 import { openings, parseHours, parseWindow, WEEKDAYS } from '../../state/calendar/window.ts';
 import { DAY, dayAt, isoDate, MINUTE, parseDate, type Span, weekday } from '../../state/calendar/zone.ts';
 import { byName } from '../../state/format.ts';
+import type { ScheduleFields } from '../../state/forminput.ts';
 import { durationText, parseDuration } from '../times.ts';
-import { type DrainText, deletesMore, drainFlags, readDrain } from './drain.tsx';
+import { deletesMore, drainFlags, readDrain } from './drain.tsx';
 import { nodeArgument } from './secret.tsx';
 import { flags, parsed, readCount, refuse } from './typed.ts';
 
@@ -24,17 +25,6 @@ const MAX_ORDERS = 16;
 const POWER_OFF_MS = 15 * MINUTE;
 /** An order that runs once lives at most 90 days, and one for a date outlives that date by up to four. */
 export const MAX_DAYS_AHEAD = 85;
-
-export type ScheduleText = 'scope' | 'part' | 'when' | 'date' | 'hours' | 'zone' | 'except' | 'every' | 'lasts' | 'batch';
-
-/** `scope` is `nodes`, `all` or `cluster NAME`. `when` is `now`, `date`, `site` or `weekly`. */
-export interface ScheduleFields extends Record<ScheduleText, string>, DrainText {
-  task: Task;
-  /** Names as `VerifiedSite.host` gives them. */
-  nodes: readonly string[];
-  /** 0 for Monday. */
-  weekdays: readonly number[];
-}
 
 export const mayRestart = (task: Task): boolean => !['cordon', 'uncordon', 'drain'].includes(task);
 export const drains = (task: Task): boolean => !['cordon', 'uncordon', 'power-off'].includes(task);

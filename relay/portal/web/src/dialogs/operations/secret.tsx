@@ -11,6 +11,7 @@ import { byKey, sorted } from '../../signed/schema.ts';
 import { sealSecret } from '../../signed/seal.ts';
 import type { VerifiedSite } from '../../signed/site.ts';
 import { byName } from '../../state/format.ts';
+import type { SecretInput } from '../../state/forminput.ts';
 import { terminal } from '../../state/terminal.ts';
 import { Picker } from '../controls.tsx';
 import type { FormView } from '../form.ts';
@@ -19,17 +20,6 @@ import { FILE_BYTES, flags, refuse } from './typed.ts';
 const MAX_HOLDERS = 8;
 
 type Destination = Channel | Target;
-
-export interface SecretInput {
-  /** The name of the channel or target that is edited. */
-  existing?: string;
-  /** The ids of the machines and relays that can decrypt the secret. */
-  holders?: readonly string[];
-  /** Whether the stored secret stays. */
-  keep?: boolean;
-  /** The `consent` of the sealing that the person asked for. It holds the secret, and stays in memory like all input. */
-  consent?: string;
-}
 
 /** Throws until a checkpoint covers the edited order, whose address and recipients the form takes over. */
 export function requireCovered(site: VerifiedSite, list: readonly Stored<Destination>[], { existing }: SecretInput): undefined {

@@ -2,14 +2,13 @@
 
 import { TargetResult } from '../../pages/operations/targets.tsx';
 import { hasSecret, named } from '../../signed/operations.ts';
+import type { TargetText, TargetType } from '../../state/forminput.ts';
 import { Segmented } from '../../ui/controls.tsx';
 import { CheckField, TextField } from '../controls.tsx';
 import { defineForm } from '../form.ts';
-import { checkName, chosenHolders, edited, HoldersField, keepsSecret, requireCovered, type SecretInput, SecretNotice, sealing, secretFlags } from './secret.tsx';
-import { readTarget, TARGET_TYPES, type TargetFields, type TargetText, type TargetType, targetCommand, targetFields } from './targetsettings.ts';
+import { checkName, chosenHolders, edited, HoldersField, keepsSecret, requireCovered, SecretNotice, sealing, secretFlags } from './secret.tsx';
+import { readTarget, TARGET_TYPES, targetCommand, targetFields } from './targetsettings.ts';
 import { attempt } from './typed.ts';
-
-export type TargetInput = { kind: 'backup-target' } & SecretInput & Partial<TargetFields>;
 
 interface FieldsProps {
   type: TargetType;

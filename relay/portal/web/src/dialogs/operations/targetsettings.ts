@@ -1,18 +1,15 @@
 // Checks what is typed for a backup target, as `qb backup target add` and `Store::open` in agent/targets do.
 
 import type { Target } from '../../signed/operations.ts';
+import type { TargetFields, TargetType } from '../../state/forminput.ts';
 import type { Described } from './secret.tsx';
 import { flags, quoted, readCertificates, readCount, readName, readPublicLines, readUrl, refuse } from './typed.ts';
 
-export const TARGET_TYPES = {
+export const TARGET_TYPES: Record<TargetType, { label: string; schemes: string[]; example: string }> = {
   s3: { label: 'S3', schemes: ['https', 'http'], example: 'https://HOST/BUCKET/FOLDER' },
   ssh: { label: 'SSH', schemes: ['sftp', 'ssh'], example: 'sftp://USER@HOST/FOLDER' },
   share: { label: 'Share', schemes: ['file'], example: '/mnt/nas/qb' },
 };
-
-export type TargetType = keyof typeof TARGET_TYPES;
-export type TargetText = 'name' | 'address' | 'accessKey' | 'secret' | 'trust' | 'region' | 'limit' | 'lockDays';
-export type TargetFields = Record<TargetText, string> & { type: TargetType };
 
 /** The fields of a stored target, or of an empty form. */
 export function targetFields({ name = '', url = '', region = '', trust = [], kib_per_s, lock_days }: Partial<Target> = {}): TargetFields {

@@ -4,7 +4,7 @@ import type { Taint } from '../../signed/actions.ts';
 import { byKey, byText, type Order, sorted } from '../../signed/schema.ts';
 import { utf8 } from '../../signed/bytes.ts';
 import type { Json } from '../../signed/strict.ts';
-import type { Presets } from '../../state/app.ts';
+import type { Presets } from '../../state/forminput.ts';
 import { invalid, isKeyLike, readValue, type Schema, valueText, wordsOf } from './schema.ts';
 import { adminChoices, type Choice, clusterChoices, type Facts, type FieldSpec, nodeChoices, type OrderSpec } from './spec.ts';
 

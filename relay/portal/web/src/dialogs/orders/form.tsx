@@ -3,7 +3,8 @@
 import type { Action, ActionName } from '../../signed/intent.ts';
 import { utc } from '../../signed/sentence.ts';
 import type { Json } from '../../signed/strict.ts';
-import { type Presets, sitePath } from '../../state/app.ts';
+import { sitePath } from '../../state/app.ts';
+import type { Presets } from '../../state/forminput.ts';
 import { Icon } from '../../ui/icons.tsx';
 import { Confirmation, Picker, TextField, unconfirmed } from '../controls.tsx';
 import { defineForm, type FormView, NO_HISTORY, orBlocked } from '../form.ts';

@@ -3,10 +3,10 @@
 import type { KeyClass, NewKey } from '../../signed/actions.ts';
 import { keyText, keyWords } from '../../signed/keytext.ts';
 import type { VerifiedSite } from '../../signed/site.ts';
+import type { KeyFields } from '../../state/forminput.ts';
 import { SelectField, TextField } from '../controls.tsx';
 import { defineForm } from '../form.ts';
 import { IdField, idArgument, keyAddition, LifeField, lifeFlag, NameField, newKey, personAddition, personFlags, RoleField, viewOf } from './fields.tsx';
-import type { KeyFields } from './forms.ts';
 
 const CLASSES: readonly { value: KeyClass; note: string }[] = [
   { value: 'cli', note: 'key file or ssh-agent' },

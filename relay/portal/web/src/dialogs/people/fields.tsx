@@ -6,11 +6,11 @@ import { ADMIN_PREFIX } from '../../signed/fleet/entry.ts';
 import { isName } from '../../signed/names.ts';
 import type { VerifiedSite } from '../../signed/site.ts';
 import { visible } from '../../signed/strict.ts';
+import type { PersonFields } from '../../state/forminput.ts';
 import type { Change } from '../../state/sign.ts';
 import { Picker, TextField } from '../controls.tsx';
 import type { FormView } from '../form.ts';
 import { durationText, parseDuration } from '../times.ts';
-import type { PersonFields } from './forms.ts';
 
 const NAME_BYTES = 128;
 const LONGEST_KEY_MS = 3_650 * 86_400_000;

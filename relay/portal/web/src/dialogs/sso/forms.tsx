@@ -7,17 +7,11 @@ import { utc } from '../../signed/sentence.ts';
 import { parseJwks } from '../../signed/sso/jwks.ts';
 import { personId } from '../../signed/sso/names.ts';
 import { keysChange } from '../../state/differences/sso.ts';
+import type { SsoInput } from '../../state/forminput.ts';
 import { Confirmation, Picker, TextField, unconfirmed } from '../controls.tsx';
 import { defineForm, type Form } from '../form.ts';
 import { viewOf } from '../people/fields.tsx';
 import { JwksField, setProvider } from './provider.tsx';
-import type { ProviderFields } from './settings.ts';
-
-export type SsoInput =
-  | ({ kind: 'sso-set' } & Partial<ProviderFields>)
-  | { kind: 'sso-keys'; jwks?: string }
-  | { kind: 'sso-revoke'; person?: string; compromised?: readonly string[] }
-  | { kind: 'sso-remove'; confirmation?: string };
 
 const NO_PROVIDER = 'This site has no single sign-on.';
 

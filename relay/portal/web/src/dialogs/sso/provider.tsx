@@ -3,12 +3,13 @@
 import { keyText } from '../../signed/keytext.ts';
 import type { VerifiedSite } from '../../signed/site.ts';
 import { providerChange } from '../../state/differences/sso.ts';
+import type { GroupFields, PresetName, ProviderFields } from '../../state/forminput.ts';
 import { Segmented } from '../../ui/controls.tsx';
 import { CheckField, Picker, SelectField, TextField } from '../controls.tsx';
 import { defineForm } from '../form.ts';
 import { attempt } from '../operations/typed.ts';
 import { nodeChoices } from '../orders/spec.ts';
-import { emptyGroup, type GroupFields, PRESETS, type PresetName, type ProviderFields, providerCommand, providerFields, readProvider, withPreset } from './settings.ts';
+import { emptyGroup, PRESETS, providerCommand, providerFields, readProvider, withPreset } from './settings.ts';
 
 /** The ports on which `qb login` waits for the provider's answer. */
 const CLI_PORTS = [18_250, 18_251, 18_252];

@@ -9,38 +9,13 @@ import type { VerifiedSite } from '../../signed/site.ts';
 import { parseJwks } from '../../signed/sso/jwks.ts';
 import { GROUP_PREFIX } from '../../signed/sso/names.ts';
 import { isPlain } from '../../signed/strict.ts';
+import type { GroupFields, PresetName, ProviderFields } from '../../state/forminput.ts';
 import { flags, quoted, readCertificates, refuse } from '../operations/typed.ts';
 import { nodeArg } from '../orders/spec.ts';
 import { durationText, parseDuration } from '../times.ts';
 
 const MOST = { groups: 64, machines: 7, scopes: 8, certificates: 2 };
 const DEFAULT_MACHINES = 5;
-
-/** A group as it is typed. An empty `value` is the name, and the role `none` gives only grants. */
-export interface GroupFields {
-  name: string;
-  claim: string;
-  value: string;
-  role: string;
-}
-
-export interface ProviderFields {
-  preset: PresetName;
-  issuer: string;
-  cliClient: string;
-  cliSecret: string;
-  portalClient: string;
-  flow: SsoProvider['portal_flow'];
-  scopes: string;
-  usernameClaim: string;
-  life: string;
-  groups: GroupFields[];
-  isPinned: boolean;
-  /** Node ids. */
-  machines: readonly string[];
-  jwks: string;
-  certificates: string;
-}
 
 interface Preset {
   /** The form of its issuer URL. */
@@ -92,9 +67,7 @@ export const PRESETS = {
     advice: "Make two public clients, each with a Group Membership mapper. Add the portal's origin to its client's Web origins.",
   },
   Other: { ...USUAL, issuer: 'https://login.example', advice: "Make two public clients. The portal's must allow requests from the portal's origin (CORS)." },
-} satisfies Record<string, Preset>;
-
-export type PresetName = keyof typeof PRESETS;
+} satisfies Record<PresetName, Preset>;
 
 function presetOf(issuer: string): PresetName {
   if (issuer.startsWith('https://login.microsoftonline.com/')) return 'Entra ID';
