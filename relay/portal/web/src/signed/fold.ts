@@ -2,6 +2,7 @@
 
 import type { Action, ActionName, Actions, ChosenSettings, NodeRole } from './actions.ts';
 import type { Operations, Stored } from './operations.ts';
+import type { Origin } from './origin.ts';
 import { CHOICE_HEADER, type Software } from './software.ts';
 
 export interface VerifiedNode {
@@ -17,12 +18,6 @@ export interface VerifiedCluster {
   name: string;
   /** False if the leader chose members, or a restore changed them: the chain does not record the result. */
   isExact: boolean;
-}
-
-/** The intent that a value rests on, with the keys of its author that signed it. */
-export interface Origin {
-  digest: string;
-  keys: string[];
 }
 
 /** What the site decided about an order. */

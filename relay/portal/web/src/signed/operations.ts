@@ -1,7 +1,7 @@
 // The channels, backup targets and maintenance orders in the verified audit chain, and who may receive a secret.
 
-import type { Origin } from './fold.ts';
 import type { Actions } from './intent.ts';
+import type { Origin } from './origin.ts';
 
 export type Channel = Actions['alert.channel.set'];
 export type Target = Actions['backup.target.set'];

@@ -4,12 +4,13 @@ import { type ActionName, DEFAULT_THRESHOLDS } from './actions.ts';
 import { base64url, text, unbase64 } from './bytes.ts';
 import { BUNDLE } from './dsse.ts';
 import { digest, parseEnvelope } from './envelope.ts';
-import { type Fold, type Origin, type RecordedOutcome, storedBy, type VerifiedCluster, type VerifiedNode } from './fold.ts';
+import { type Fold, type RecordedOutcome, storedBy, type VerifiedCluster, type VerifiedNode } from './fold.ts';
 import type { Action, Actions, Intent } from './intent.ts';
 import { keyText } from './keytext.ts';
 import { call, type Handle } from './module.ts';
 import { DEFAULT_MAINTENANCE, MAINTENANCE_POLICY, members, thresholdKey, type Values } from './objects.ts';
 import { type Covered, NOTHING_COVERED, type Stored } from './operations.ts';
+import type { Origin } from './origin.ts';
 import type { Trust } from './trust.ts';
 import { verify } from './verify.ts';
 

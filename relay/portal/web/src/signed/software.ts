@@ -1,7 +1,7 @@
 // What admins have ordered each cluster to run: driver, versions and add-ons.
 
 import type { ChosenSettings } from './actions.ts';
-import type { Origin } from './fold.ts';
+import type { Origin } from './origin.ts';
 
 /** The first line of an add-on of the catalogue, as in agent/drivers/src/addon_sets/choice.rs. */
 export const CHOICE_HEADER = 'apiVersion: addons.qb.io/v1';

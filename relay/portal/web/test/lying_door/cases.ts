@@ -3,33 +3,19 @@
 import assert from 'node:assert/strict';
 import type { NodeView } from '../../src/api/schema.ts';
 import type { FormKind, Verified } from '../../src/dialogs/form.ts';
-import type { Action, Actions } from '../../src/signed/intent.ts';
+import type { Action } from '../../src/signed/intent.ts';
 import { labelsKey } from '../../src/signed/objects.ts';
 import { proposalsOf } from '../../src/signed/proposals.ts';
 import type { SiteData } from '../../src/state/data.ts';
 import type { FormInput } from '../../src/state/forminput.ts';
 import { undoOf } from '../../src/state/undo.ts';
+import type { Case } from './case.ts';
 import { honest } from './door.ts';
 import { CLUSTER_CASES } from './cluster.ts';
 import { ORDER_CASES } from './orders.ts';
 import { PEOPLE_CASES } from './people.ts';
 import { SSO_CASES } from './sso.ts';
 import { OPERATIONS_CASES } from './operations.ts';
-
-export interface Case {
-  /** Finds by its name what the person clicks in the door's lists, and adds what they type. Throws if it is not listed. */
-  input(d: SiteData, verified: Verified): FormInput;
-  /** The sentence of what is signed behind an honest door. */
-  signs: RegExp;
-  /** Whether the person asks for the whole set, as on an older site. */
-  whole?: true;
-  /** The site has no Kubernetes and would reject it, so its objection is ignored. */
-  needsKubernetes?: true;
-  /** The same for an order that would change nothing at this site. */
-  isRefused?: true;
-  /** Blanks out what only the door can know. docs/design/portal.md lists these exceptions. */
-  except?(action: Actions): unknown;
-}
 
 const listed = (d: SiteData, name: string): NodeView => d.nodes.value.value?.find((n) => n.name === name) ?? assert.fail();
 const real = (name: string): NodeView => honest<NodeView[]>('/nodes').find((n) => n.name === name) ?? assert.fail();

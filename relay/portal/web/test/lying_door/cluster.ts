@@ -18,7 +18,7 @@ import type { ClusterInput } from '../../src/state/forminput.ts';
 import { draft } from '../../src/state/sign.ts';
 import { loadVerified } from '../../src/state/verified.ts';
 import { bundleFile, keyFrom, publicOf, upkeepWith } from '../cluster/signed.ts';
-import type { Case } from './cases.ts';
+import type { Case } from './case.ts';
 import { signedByCommand } from './command.ts';
 import { BASE, door, qb } from './door.ts';
 

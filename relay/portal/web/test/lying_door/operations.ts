@@ -1,7 +1,7 @@
 // What a person does in the forms for channels, backup targets and maintenance.
 
 import type { OperationsInput } from '../../src/state/forminput.ts';
-import type { Case } from './cases.ts';
+import type { Case } from './case.ts';
 
 /** The site's own first door. No message needs to arrive. */
 const SERVER = 'https://127.0.235.11:8443/hook';

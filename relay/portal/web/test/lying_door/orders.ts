@@ -6,7 +6,7 @@ import type { IntentView } from '../../src/api/schema.ts';
 import type { ActionName } from '../../src/signed/actions.ts';
 import { keyText } from '../../src/signed/keytext.ts';
 import type { Presets } from '../../src/state/forminput.ts';
-import type { Case } from './cases.ts';
+import type { Case } from './case.ts';
 import { honest } from './door.ts';
 
 const { QB_SOCKET = '' } = process.env;

@@ -3,7 +3,7 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { keyText, keyWords } from '../../src/signed/keytext.ts';
 import type { PeopleInput } from '../../src/state/forminput.ts';
-import type { Case } from './cases.ts';
+import type { Case } from './case.ts';
 import { door } from './door.ts';
 
 const newKey = (): string => generateKeyPairSync('ed25519').publicKey.export({ format: 'jwk' }).x ?? '';

@@ -4,7 +4,7 @@ import { generateKeyPairSync } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { SsoInput } from '../../src/state/forminput.ts';
-import type { Case } from './cases.ts';
+import type { Case } from './case.ts';
 
 const { QB_SOCKET = '' } = process.env;
 const keySet = (kid: string): string =>
