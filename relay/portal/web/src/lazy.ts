@@ -1,4 +1,5 @@
 // What a first visit does not load: see ui/lazy.tsx. Each of these needs a door that answers anyway.
+// Nothing that this file reaches may use `Lazy`, which would close an import cycle.
 
 export { FormDialog } from './dialogs/formdialog.tsx';
 export { AuditPage } from './pages/audit.tsx';
@@ -8,9 +9,8 @@ export { PreflightPage } from './pages/preflight.tsx';
 export { MaintenancePage } from './pages/maintenance.tsx';
 export { Channels } from './pages/operations/channels.tsx';
 export { JoinPage } from './pages/join.tsx';
-export { AccountCard, DeveloperPage } from './pages/sso/account.tsx';
+export { DeveloperPage } from './pages/sso/developer.tsx';
 export { PeoplePage } from './pages/people.tsx';
-export { loadProposals } from './pages/proposals.tsx';
 export { MySitesPage } from './pages/mysites.tsx';
 export { ClusterUpkeep } from './pages/upkeep.tsx';
 export { ORDERS_WITH_FORMS } from './dialogs/orders/catalogue.ts';

@@ -13,8 +13,8 @@ import { assess, survivesOneLoss, tolerance } from '../src/state/health.ts';
 import { ActionsPage } from '../src/pages/actions.tsx';
 import { AddPage } from '../src/pages/add.tsx';
 import { PolicyPage } from '../src/pages/policy.tsx';
-import { siteTone } from '../src/pages/sites.tsx';
 import { Page } from '../src/ui/page.tsx';
+import { siteTone } from '../src/ui/sitetone.ts';
 
 const KEY = 'A'.repeat(43);
 const HOSTS = ['h1', 'h2', 'h3'];

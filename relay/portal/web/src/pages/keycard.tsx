@@ -11,9 +11,9 @@ import { keyRights } from '../state/policy.ts';
 import { author, door, isLoginKey, logIn, logInWithPasskey, loginProblem, maybeAdded } from '../state/session.ts';
 import { ssoLogin } from '../state/sso/login.ts';
 import { type Signer, terminal } from '../state/terminal.ts';
-import { Lazy } from '../ui/lazy.tsx';
 import { Cmd, Ident, ProblemCard, Status, Time } from '../ui/parts.tsx';
 import { PasskeyLink } from './passkeylink.tsx';
+import { AccountCard } from './sso/accountcard.tsx';
 
 /** The properties of a button that runs `task`. Only one task runs at a time, since a browser shows one passkey prompt. */
 type Runs = (task: () => Promise<unknown>) => { disabled: boolean; onClick: () => void };
@@ -184,7 +184,7 @@ export function KeyCard({ shown = 'all' }: { shown?: 'main' | 'all' }) {
   const [runs, problem] = useRuns();
   if (terminal.value) return terminal.value.signer && <TerminalKey signer={terminal.value.signer} />;
   const login = ssoLogin.value;
-  if (login && door.value !== 'out') return <Lazy>{({ AccountCard }) => <AccountCard login={login} />}</Lazy>;
+  if (login && door.value !== 'out') return <AccountCard login={login} />;
   if (able.value === 'insecure') return <section class="card"><p class="pad"><b>This page can only read, not sign:</b> it was opened over http. Open it over https.</p></section>;
   if (able.value === 'old') return <section class="card"><p class="pad"><b>This browser cannot sign:</b> it does not support Ed25519. Firefox 129, Safari 17 and Chrome 137 or newer do.</p></section>;
   if (unread.value) return <ProblemCard problem={{ ...unread.value, title: 'The key of this browser cannot be read' }} retry={() => void loadKey()} />;

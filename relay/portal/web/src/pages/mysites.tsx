@@ -1,9 +1,8 @@
-// The first page of `qb portal` on a computer with several sites or a fleet.
+// The list of sites of `qb portal` on a computer with several sites or a fleet.
 
 import { useEffect } from 'preact/hooks';
 import { route, setQuery } from '../state/app.ts';
 import { withSite } from '../state/commands.ts';
-import { useLive } from '../state/data.ts';
 import { byName, plural, shortId } from '../state/format.ts';
 import { lacksLeader } from '../state/health.ts';
 import { liveDirectory } from '../state/mysites.ts';
@@ -11,8 +10,7 @@ import type { Directory, KnownFleet, KnownSite } from '../state/terminal.ts';
 import { Icon } from '../ui/icons.tsx';
 import { Empty, isOld, Link, PageHead, Stale, Status, type Tone } from '../ui/parts.tsx';
 import { NewFleetLink, NewSiteLink, setupPath } from '../ui/setuplinks.tsx';
-import { FleetPage } from './fleet.tsx';
-import { siteTone } from './sites.tsx';
+import { siteTone } from '../ui/sitetone.ts';
 
 /** How many sites of one fleet are listed here. The filter and the fleet's page find the others. */
 const FLEET_ROWS = 20;
@@ -65,7 +63,7 @@ function FleetCard({ fleet, sites }: { fleet: KnownFleet; sites: KnownSite[] }) 
   );
 }
 
-function SiteList({ all }: { all: Directory }) {
+export function MySitesPage({ all }: { all: Directory }) {
   useEffect(() => {
     document.title = 'Sites · qb';
   }, []);
@@ -93,13 +91,4 @@ function SiteList({ all }: { all: Directory }) {
       {all.fleets.map((fleet) => <FleetCard key={fleet.id} fleet={fleet} sites={sitesOf(fleet.id)} />)}
     </main>
   );
-}
-
-/** The list of all sites, or the fleet that the address names. A fleet that has all sites opens by itself. */
-export function MySitesPage({ all }: { all: Directory }) {
-  useLive(liveDirectory);
-  const wanted = route.value.query.get('fleet');
-  const fleet = all.fleets.find(({ id }) => (wanted === null ? all.sites.every((site) => site.fleet === id) : id === wanted));
-  if (!fleet) return <SiteList all={all} />;
-  return <FleetPage key={fleet.id} fleet={fleet} others={all.fleets.filter((other) => other !== fleet)} />;
 }

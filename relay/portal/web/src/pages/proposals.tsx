@@ -1,26 +1,15 @@
 // Proposals on the Intents page. Everything here is worded from signed bytes.
 
 import { LEVEL } from '../signed/members.ts';
-import { OPEN_MS, type Proposal, proposalsOf } from '../signed/proposals.ts';
+import { OPEN_MS, type Proposal } from '../signed/proposals.ts';
 import { roleFor, subjectOf } from '../signed/rights.ts';
-import { sentence } from '../signed/sentence.ts';
 import type { VerifiedSite } from '../signed/site.ts';
 import { authorLabel } from '../signed/sso/names.ts';
-import { visible } from '../signed/strict.ts';
 import { dialog, now, sitePath } from '../state/app.ts';
-import type { SiteData } from '../state/data.ts';
 import { age } from '../state/format.ts';
 import type { Proposals } from '../state/proposals.ts';
 import { ownSigner } from '../state/session.ts';
-import { verifySite } from '../state/verified.ts';
 import { Link, Status, Time, type Tone } from '../ui/parts.tsx';
-
-/** Throws if the door fails, or its answers do not verify. */
-export async function loadProposals(d: SiteData): Promise<Proposals> {
-  const site = await verifySite(d);
-  const all = proposalsOf(site, Date.now()).map((one) => ({ ...one, sentence: visible(sentence(one.order, site)) }));
-  return { site, all, failure: site.hasHistory ? null : 'the site has dropped the beginning of its audit log' };
-}
 
 /** The state for people. No admin signs an outcome, so a decision is the door's claim until a checkpoint covers it. */
 export function stateOf({ state, decided, pending }: Proposal, site: VerifiedSite): [Tone, string] {

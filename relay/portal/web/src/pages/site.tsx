@@ -13,9 +13,9 @@ import { SetupLinks } from '../ui/setuplinks.tsx';
 import { Icon } from '../ui/icons.tsx';
 import { Link, Loading, PageHead, Stale, Status, type Tone } from '../ui/parts.tsx';
 import { ProofLine } from '../ui/proofline.tsx';
+import { siteTone } from '../ui/sitetone.ts';
 import { SiteMesh } from './sitemesh.tsx';
 import { SiteOverview } from './siteoverview.tsx';
-import { siteTone } from './sites.tsx';
 
 const TABS = [['overview', 'Overview'], ['mesh', 'Voters and mesh']] as const;
 

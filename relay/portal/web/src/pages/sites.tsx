@@ -2,31 +2,17 @@
 
 import { useEffect } from 'preact/hooks';
 import type { SiteView } from '../api/schema.ts';
-import { go, now, route, setQuery } from '../state/app.ts';
+import { go, route, setQuery } from '../state/app.ts';
 import { fleets, sites, useLive } from '../state/data.ts';
-import { age, byName, plural, shortId } from '../state/format.ts';
+import { byName, plural, shortId } from '../state/format.ts';
 import { Icon } from '../ui/icons.tsx';
 import { Cmd, Empty, isOld, Link, Loading, PageHead, Stale, Status, type Tone } from '../ui/parts.tsx';
-import { offline } from '../state/freshness.ts';
-import { lacksLeader } from '../state/health.ts';
-import '../state/mysites.ts';
-import { directory } from '../state/terminal.ts';
+import { liveDirectory } from '../state/mysites.ts';
+import { directory, type Directory } from '../state/terminal.ts';
 import { Lazy } from '../ui/lazy.tsx';
 import { NewFleetLink, NewSiteLink } from '../ui/setuplinks.tsx';
+import { siteTone } from '../ui/sitetone.ts';
 import { FleetPage } from './fleet.tsx';
-
-export const needs = (site: SiteView): number => site.waiting_on.filter((w) => w.clears === 'person').length;
-
-/** `isStale`: the door has not answered since it sent this view. */
-export function siteTone(site: SiteView, isStale: boolean): [Tone, string] {
-  const dark = offline(site);
-  if (dark) return ['bad', `not connected, last seen ${age(now.value - dark.since)} ago`];
-  if (isStale) return ['idle', 'unknown'];
-  if (!site.founded) return ['act', 'not founded yet'];
-  if (lacksLeader(site)) return ['bad', 'no leader'];
-  const n = needs(site);
-  return n > 0 ? ['act', plural(n, 'item needs attention', 'items need attention')] : ['ok', 'healthy'];
-}
 
 const RANK: Record<Tone, number> = { bad: 0, act: 1, busy: 2, reh: 2, idle: 3, ok: 4 };
 
@@ -35,7 +21,15 @@ export function HomePage() {
   const all = directory.value;
   const setup = route.value.query.get('setup') ?? (all?.signer === null ? 'new' : null);
   if (setup !== null) return <Lazy>{({ SetupPage }) => <SetupPage id={setup} />}</Lazy>;
-  if (!all) return <DoorHome />;
+  return all ? <TerminalHome all={all} /> : <DoorHome />;
+}
+
+/** The list of all sites, or the fleet that the address names. A fleet that has all sites opens by itself. */
+function TerminalHome({ all }: { all: Directory }) {
+  useLive(liveDirectory);
+  const wanted = route.value.query.get('fleet');
+  const fleet = all.fleets.find(({ id }) => (wanted === null ? all.sites.every((site) => site.fleet === id) : id === wanted));
+  if (fleet) return <FleetPage key={fleet.id} fleet={fleet} others={all.fleets.filter((other) => other !== fleet)} />;
   return <Lazy frame={(notice) => <main class="main wide" id="main" tabIndex={-1}>{notice}</main>}>{({ MySitesPage }) => <MySitesPage all={all} />}</Lazy>;
 }
 

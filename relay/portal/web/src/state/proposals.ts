@@ -2,8 +2,10 @@
 
 import { useEffect, useState } from 'preact/hooks';
 import { asProblem } from '../api/client.ts';
-import type { Proposal } from '../signed/proposals.ts';
+import { type Proposal, proposalsOf } from '../signed/proposals.ts';
+import { sentence } from '../signed/sentence.ts';
 import type { VerifiedSite } from '../signed/site.ts';
+import { visible } from '../signed/strict.ts';
 import { type SiteData, useLive } from './data.ts';
 
 /** A door lists so many intents. An open proposal can be older than all of them. */
@@ -21,6 +23,13 @@ export interface Proposals {
 
 const NONE: Proposals = { site: null, all: [], failure: null };
 
+/** Throws if the door fails, or its answers do not verify. */
+async function loadProposals(d: SiteData): Promise<Proposals> {
+  const site = await (await import('./verified.ts')).verifySite(d);
+  const all = proposalsOf(site, Date.now()).map((one) => ({ ...one, sentence: visible(sentence(one.order, site)) }));
+  return { site, all, failure: site.hasHistory ? null : 'the site has dropped the beginning of its audit log' };
+}
+
 /** Verifies again after each new checkpoint or list of intents, one run at a time. */
 export function useProposals(d: SiteData | null): Proposals {
   const list = useLive(d?.intents) ?? [];
@@ -30,8 +39,7 @@ export function useProposals(d: SiteData | null): Proposals {
   const isDue = turn !== null && turn !== known?.turn;
   useEffect(() => {
     if (!d || !isDue) return;
-    void import('../lazy.ts')
-      .then(({ loadProposals }) => loadProposals(d))
+    void loadProposals(d)
       .catch((e: unknown) => ({ ...(known?.d === d ? known.proposals : NONE), failure: asProblem(e).detail }))
       .then((proposals) => setKnown({ d, turn, proposals }));
   }, [isDue, known]);
