@@ -4,13 +4,14 @@ import { createHash, type KeyObject, sign } from 'node:crypto';
 import { base64, base64url, type Bytes, concat, text, u64, unbase64url, utf8 } from '../src/signed/bytes.ts';
 import { CHARTER, INTENT, pae } from '../src/signed/dsse.ts';
 import { parseEnvelope, writeEnvelope } from '../src/signed/envelope.ts';
-import { type Action, toPayload } from '../src/signed/intent.ts';
+import type { Action } from '../src/signed/intent.ts';
 import { call } from '../src/signed/module.ts';
 import { SiteReader } from '../src/signed/reader.ts';
 import { byKey, sorted } from '../src/signed/schema.ts';
 import type { VerifiedSite } from '../src/signed/site.ts';
 import { type Cited, Trust } from '../src/signed/trust.ts';
 import { keyFrom, publicOf } from './cluster/signed.ts';
+import { toPayload } from './writers.ts';
 
 export const [ACCEPTED, PENDING, REJECTED] = [1, 2, 3];
 export const KINDS = ['intent', 'approval', 'node_command', 'tick'];

@@ -6,7 +6,6 @@ import test from 'node:test';
 import { listSigner } from '../src/signed/backups.ts';
 import { base64url } from '../src/signed/bytes.ts';
 import type { Actions } from '../src/signed/intent.ts';
-import { siteText } from '../src/signed/names.ts';
 import type { Values } from '../src/signed/objects.ts';
 import { changeFor, type SetAddon } from '../src/signed/orders.ts';
 import { bundleName, readChoice } from '../src/state/cluster/addons.ts';
@@ -17,6 +16,7 @@ import answers from './cluster/answers.json';
 import inputs from './cluster/inputs.json';
 import { siteAfter } from './history.ts';
 import { id } from './ids.ts';
+import { siteText } from './writers.ts';
 
 const asMap = (values: unknown): Map<string, string> => new Map(Object.entries(values as Record<string, string>));
 const specOf = (name: unknown) => addonSpec(String(name)) ?? assert.fail();

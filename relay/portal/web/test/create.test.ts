@@ -7,10 +7,10 @@ import { createElement } from 'preact';
 import { render } from 'preact-render-to-string';
 import { preferred } from '../src/dialogs/create.tsx';
 import { base64url, text } from '../src/signed/bytes.ts';
-import { toPayload, type Intent } from '../src/signed/intent.ts';
-import { siteText } from '../src/signed/names.ts';
+import type { Intent } from '../src/signed/intent.ts';
 import { chosen, readSettings } from '../src/signed/settings.ts';
 import { filled, siteAfter } from './history.ts';
+import { siteText, toPayload } from './writers.ts';
 
 const digest = base64url(new Uint8Array(32).fill(4));
 

@@ -4,9 +4,10 @@ import './window.ts';
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import { type Bytes, unbase64, unbase64url } from '../src/signed/bytes.ts';
-import { siteBytes, siteText } from '../src/signed/names.ts';
+import { siteBytes } from '../src/signed/names.ts';
 import { FleetData } from '../src/state/fleet/load.ts';
 import { NOW, Person, TestFleet } from './fleet/documents.ts';
+import { siteText } from './writers.ts';
 
 test('a first visit shows the worst sites, verified, before it fetches the proofs of the others', async () => {
   const fleet = await TestFleet.of(...Array.from({ length: 201 }, (_, n) => `shop-${n}`));

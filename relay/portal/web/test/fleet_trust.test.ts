@@ -6,13 +6,13 @@ import { base64, base64url, groups, sha256, unbase64url, utf8 } from '../src/sig
 import type { Body, Step } from '../src/signed/fleet/entry.ts';
 import { FleetLog } from '../src/signed/fleet/log.ts';
 import { parseSelector } from '../src/signed/fleet/selector.ts';
-import { type Action, type Role, toPayload } from '../src/signed/intent.ts';
-import { newUlid } from '../src/signed/names.ts';
+import type { Action, Role } from '../src/signed/intent.ts';
 import { type Cited, Trust } from '../src/signed/trust.ts';
 import { isGoodKey } from '../src/signed/verify.ts';
 import { trustAfter } from './chain.ts';
 import { NOW, Person, TestFleet, TestSite, ZERO } from './fleet/documents.ts';
 import { INTENT } from '../src/signed/dsse.ts';
+import { newUlid, toPayload } from './writers.ts';
 
 const SOUTH = [{ key: 'region', value: 'south' }];
 const [ann, bob] = [new Person('ann'), new Person('bob')];

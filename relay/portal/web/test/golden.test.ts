@@ -7,9 +7,9 @@ import { base64url, text, unbase64, unbase64url, utf8 } from '../src/signed/byte
 import { Chain, readRecord } from '../src/signed/chain.ts';
 import { digestOf, INTENT, LOGIN, pae } from '../src/signed/dsse.ts';
 import { digest, parseEnvelope, writeEnvelope } from '../src/signed/envelope.ts';
-import { actionName, baseAction, parseIntent, toPayload, type Action } from '../src/signed/intent.ts';
+import { actionName, baseAction, parseIntent, type Action } from '../src/signed/intent.ts';
 import { loginPayload, parseLogin } from '../src/signed/login.ts';
-import { fingerprint, siteBytes, siteText, words } from '../src/signed/names.ts';
+import { fingerprint, siteBytes, words } from '../src/signed/names.ts';
 import { keyText } from '../src/signed/keytext.ts';
 import { readReceipt } from '../src/signed/receipt.ts';
 import { sentence } from '../src/signed/sentence.ts';
@@ -17,6 +17,7 @@ import { clusterOf } from '../src/state/orders.ts';
 import { Trust } from '../src/signed/trust.ts';
 import { isGoodKey, verify } from '../src/signed/verify.ts';
 import { ACCEPTED, type Fields, nextHead, recordText, REJECTED, varint } from './chain.ts';
+import { siteText, toPayload } from './writers.ts';
 
 type Signed = { name: string; digest: string; envelope: string; signers: string[] };
 type Vectors = {

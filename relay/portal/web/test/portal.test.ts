@@ -6,9 +6,9 @@ import type { ClusterView, Event, IntentView, NodeView, PackagesView, PackageVie
 import { verb } from '../src/dialogs/verb.ts';
 import { PORTAL_SET } from '../src/signed/actions.ts';
 import { base64url, text, unbase64, unbase64url, utf8 } from '../src/signed/bytes.ts';
-import { actionName, parseIntent, toPayload, type Action, type Intent } from '../src/signed/intent.ts';
+import { actionName, parseIntent, type Action, type Intent } from '../src/signed/intent.ts';
 import { isUrl } from '../src/signed/named.ts';
-import { isName, labelFault, newUlid, siteText } from '../src/signed/names.ts';
+import { isName, labelFault } from '../src/signed/names.ts';
 import { byKey, sorted } from '../src/signed/schema.ts';
 import { list, sentence } from '../src/signed/sentence.ts';
 import { chosen, readEndpoints, settingsFault, settingsFlags, type Settings } from '../src/signed/settings.ts';
@@ -21,6 +21,7 @@ import { tracks } from '../src/state/timeline.ts';
 import { lines } from '../src/ui/text.ts';
 import { EventLines } from '../src/state/lines.ts';
 import { id as key } from './ids.ts';
+import { newUlid, siteText, toPayload } from './writers.ts';
 
 const NB = '\u00a0';
 const names = { host: (id: string): string | null => (id === key(1) ? 'lyon-r1-01' : null) };

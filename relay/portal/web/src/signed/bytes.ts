@@ -29,8 +29,6 @@ export function compare(a: Uint8Array, b: Uint8Array): number {
   return a.length - b.length;
 }
 
-export const equal = (a: Uint8Array, b: Uint8Array): boolean => compare(a, b) === 0;
-
 export function base64(bytes: Uint8Array): string {
   let out = '';
   // Spreading would go through an iterator, which is slow.

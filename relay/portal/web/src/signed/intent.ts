@@ -2,7 +2,7 @@
 // the signer looked at.
 
 import type { Action, ActionName } from './actions.ts';
-import { type Bytes, text, utf8 } from './bytes.ts';
+import { text } from './bytes.ts';
 import { call } from './module.ts';
 
 export type * from './actions.ts';
@@ -38,9 +38,6 @@ export function baseAction(action: Action): Action {
 
 /** The name by which rights are judged. */
 export const baseName = (action: Action): ActionName => actionName(baseAction(action));
-
-/** The bytes to sign. Throws for what no site would read. */
-export const toPayload = (intent: Intent): Bytes => utf8(call('intent.payload', [intent]));
 
 /** Reads a payload. Throws unless it meets every rule that needs no state. */
 export function parseIntent(payload: Uint8Array): Intent {

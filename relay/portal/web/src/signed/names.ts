@@ -3,8 +3,8 @@
 import { groups, sha256, unbase64url, type Bytes } from './bytes.ts';
 import { WORDS } from './wordlist.ts';
 
-const BASE32 = 'abcdefghijklmnopqrstuvwxyz234567';
-const CROCKFORD = '0123456789abcdefghjkmnpqrstvwxyz';
+export const BASE32 = 'abcdefghijklmnopqrstuvwxyz234567';
+export const CROCKFORD = '0123456789abcdefghjkmnpqrstvwxyz';
 
 export const is32 = (v: string): boolean => {
   try {
@@ -19,9 +19,6 @@ export const isHost = (v: string): boolean => v.length <= 63 && v.split('.').eve
 export const isVersion = (v: string): boolean => v.length <= 32 && /^\d{1,6}(\.\d{1,6}){2}(-[A-Za-z0-9.-]+)?$/.test(v);
 /** The last character holds one bit of the digest and four zeros. */
 const isSiteId = (v: string): boolean => /^qb1[a-z2-7]{51}[aq]$/.test(v);
-
-export const siteText = (digest: Uint8Array): string =>
-  `qb1${groups(digest, 5, 52).map((i) => BASE32[i]).join('')}`;
 
 export function siteBytes(id: string): Bytes | null {
   if (!isSiteId(id)) return null;
@@ -45,14 +42,6 @@ export const fingerprintOf = (hash: Uint8Array): string =>
   groups(hash, 5, 16).map((i) => CROCKFORD[i]).join('').replace(/(.{4})(?=.)/g, '$1-');
 
 export const fingerprint = async (bytes: Uint8Array): Promise<string> => fingerprintOf(await sha256(bytes));
-
-/** A new label for an intent: time, then 16 digits of five bits, by default random ones. */
-export function newUlid(now: number, digits: Iterable<number> = crypto.getRandomValues(new Uint8Array(16))): string {
-  const out: string[] = [];
-  for (let i = 9, t = now; i >= 0; i--, t = Math.floor(t / 32)) out[i] = CROCKFORD[t % 32] as string;
-  for (const b of digits) out.push(CROCKFORD[b & 31] as string);
-  return out.join('').toUpperCase();
-}
 
 /** A label, by the rules of Kubernetes. Returns the rule that it breaks. */
 export function labelFault(labelKey: string, value: string): string | null {

@@ -7,7 +7,8 @@ import { CHARTER, digestOf, FLEET_ENTRY, INTENT, pae, SITE_REPORT } from '../../
 import { writeEnvelope } from '../../src/signed/envelope.ts';
 import type { Body } from '../../src/signed/fleet/entry.ts';
 import type { Action, NewKey } from '../../src/signed/intent.ts';
-import { newUlid, siteBytes, siteText } from '../../src/signed/names.ts';
+import { siteBytes } from '../../src/signed/names.ts';
+import { newUlid, siteText } from '../writers.ts';
 
 export const ZERO = 'A'.repeat(43);
 export const NOW = Date.now();
