@@ -1,10 +1,11 @@
 // Letting machines in: fingerprint and words are compared before anything can be signed.
 
 import type { NodeView } from '../api/schema.ts';
+import type { Change } from '../signed/orders.ts';
 import { now, sitePath } from '../state/app.ts';
 import { cameByRelay } from '../state/filter.ts';
 import { age, plural, size } from '../state/format.ts';
-import { keyText, keyWords } from '../signed/keytext.ts';
+import { areLastWords, keyText, keyWords } from '../signed/keytext.ts';
 import { byKey, sorted } from '../signed/schema.ts';
 import type { NodeRef } from '../signed/site.ts';
 import { Icon } from '../ui/icons.tsx';
@@ -13,9 +14,7 @@ import { TextField } from './controls.tsx';
 import { type Form, hasNode, withNode } from './form.ts';
 import { isFull } from '../signed/members.ts';
 import { ownSigner } from '../state/session.ts';
-import { type Change, NO_KNOCK } from '../state/sign.ts';
-
-const areLastWords = (id: string, typed: string): boolean => typed.trim().toLowerCase().replace(/\s+/g, ' ') === keyWords(id).slice(4).join(' ');
+import { NO_KNOCK } from '../state/sign.ts';
 
 /** Words and fingerprint are computed from the key that is signed, not taken from the door. */
 function Compare({ node, typed = '', set }: { node: NodeView; typed?: string; set?: (text: string) => void }) {

@@ -137,3 +137,9 @@ export const Confirmation = ({ name, value, set }: { name: string; value: string
 
 /** Why a destructive order cannot be signed yet; null once `name` is typed. */
 export const unconfirmed = (name: string, typed: string | undefined): string | null => (typed?.trim() === name ? null : `Type ${name} to confirm.`);
+
+/** The value and the setter of a control for one text of a form's fields. */
+export const bind = <Name extends string>({ fields, edit }: { fields: Record<NoInfer<Name>, string>; edit(typed: Partial<Record<string, string>>): void }, name: Name) => ({
+  value: fields[name],
+  set: (text: string) => edit({ [name]: text }),
+});

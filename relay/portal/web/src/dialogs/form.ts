@@ -4,10 +4,10 @@
 import type { ComponentChildren } from 'preact';
 import type { NodeView } from '../api/schema.ts';
 import type { ActionName } from '../signed/actions.ts';
+import type { Change } from '../signed/orders.ts';
 import type { NodeRef, VerifiedBundle, VerifiedSite } from '../signed/site.ts';
 import type { SiteData } from '../state/data.ts';
 import type { FormInput, Presets } from '../state/forminput.ts';
-import type { Change } from '../state/sign.ts';
 import type { IconName } from '../ui/icons.tsx';
 
 export type FormKind = FormInput['kind'];

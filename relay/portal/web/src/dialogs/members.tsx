@@ -1,7 +1,7 @@
 // Attaching nodes to a cluster, and detaching them.
 
 import type { VerifiedNode } from '../signed/fold.ts';
-import { attachRequest, changeFor } from '../signed/orders.ts';
+import { attachRequest, type Change, changeFor } from '../signed/orders.ts';
 import { route, sitePath } from '../state/app.ts';
 import { diskPercent } from '../state/filter.ts';
 import { byName, plural, size } from '../state/format.ts';
@@ -14,7 +14,6 @@ import { NodeList } from './nodelist.tsx';
 import { type Form, hasNode, orBlocked, withNode } from './form.ts';
 import { DrainFields, drainFlags, readDrain } from './operations/drain.tsx';
 import { attempt } from './operations/typed.ts';
-import type { Change } from '../state/sign.ts';
 import { Field, Segmented } from '../ui/controls.tsx';
 
 /** How many of `fit` new nodes join a control plane of `planes`: the site accepts only 1, 3 or 5. */

@@ -2,8 +2,6 @@
 
 import { readUnit } from '../state/units.ts';
 
-export { durationText } from '../state/units.ts';
-
 /** The milliseconds in `90s`, `1h30m` or `7 days`; null for anything else, including a number without a unit. */
 export const parseDuration = (typed: string): number | null => readUnit('ms', typed);
 

@@ -102,3 +102,5 @@ export function u64(value: number): Bytes {
   new DataView(out.buffer).setBigUint64(0, BigInt(value));
   return out;
 }
+
+export const random = (length: number): Bytes => crypto.getRandomValues(new Uint8Array(length));

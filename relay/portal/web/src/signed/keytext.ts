@@ -40,3 +40,7 @@ export const keyWords = (key: string): string[] => wordsOf(sha256Of32(unbase64ur
 
 /** The fingerprint of a key that is written as base64url. */
 export const keyText = (key: string): string => fingerprintOf(sha256Of32(unbase64url(key, 32)));
+
+/** Whether these are the last two words of a machine's key. */
+export const areLastWords = (id: string, typed: string): boolean =>
+  typed.trim().toLowerCase().split(/\s+/).join(' ') === keyWords(id).slice(4).join(' ');

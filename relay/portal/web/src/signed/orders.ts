@@ -1,7 +1,7 @@
 // Requests, and the orders and intents that they lead to. agent/orders decides both, as it does for `qb`.
 
 import type { Action, ChosenSettings, DrainChoices, NodeRole, PlacedNode } from './actions.ts';
-import { type Bytes, utf8 } from './bytes.ts';
+import { type Bytes, random, utf8 } from './bytes.ts';
 import { call, Refusal } from './module.ts';
 import type { VerifiedSite } from './site.ts';
 
@@ -69,7 +69,7 @@ export function requireChange(...request: Parameters<typeof changeFor>): Change 
 /** The bytes of the intent for a change by the admin `by`, as of now. Throws if no site would accept it. */
 export function draftIntent(site: VerifiedSite, { action, expect = [], note }: Change, by: string): Bytes {
   const newlyNamed = site.nodes.filter(({ id, name }) => site.covered.nodes.get(id) !== name).map(({ id }) => id);
-  return utf8(call('orders.intent', [site.handle, site.anchor, action, expect, by, Date.now(), newlyNamed, note ?? null], crypto.getRandomValues(new Uint8Array(16))));
+  return utf8(call('orders.intent', [site.handle, site.anchor, action, expect, by, Date.now(), newlyNamed, note ?? null], random(16)));
 }
 
 /** The request to attach nodes with exactly these roles. */

@@ -2,7 +2,7 @@
 // agent/backup/src/data_key.rs does.
 
 import type { Actions } from './actions.ts';
-import { base64, base64url, type Bytes, concat, u64, utf8 } from './bytes.ts';
+import { base64, base64url, type Bytes, concat, random, u64, utf8 } from './bytes.ts';
 import { sealSecret } from './seal.ts';
 
 type Login = Actions['cluster.registry.login'];
@@ -37,8 +37,6 @@ export async function scopedHash(key: Bytes, label: string, cluster: string, hos
   const imported = await crypto.subtle.importKey('raw', key, { name: 'HMAC', hash: 'SHA-256' }, false, ['sign']);
   return new Uint8Array(await crypto.subtle.sign('HMAC', imported, concat(...parts.flatMap((part) => [u64(part.length), part]))));
 }
-
-const random = (length: number): Bytes => crypto.getRandomValues(new Uint8Array(length));
 
 /** The login for a host in a form that only these nodes can open. `nodes` are sorted by key. */
 export async function sealLogin(site: string, { cluster, host }: Omit<Login, 'secret'>, nodes: readonly string[], login: { user: string; password: string }): Promise<Login> {

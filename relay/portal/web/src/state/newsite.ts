@@ -2,7 +2,6 @@
 
 import type { ClusterView, NodeView } from '../api/schema.ts';
 import { byteLength } from '../signed/bytes.ts';
-import { keyWords } from '../signed/keytext.ts';
 import { isName } from '../signed/names.ts';
 import { visible } from '../signed/strict.ts';
 
@@ -63,10 +62,6 @@ export function readSite(typed: SiteFields, usesRelay: boolean): { site: NewSite
   const site = { name, admin, person: typed.person.trim() || null, key: typed.key || null, seeds, relay: usesRelay ? { url, key } : null };
   return { site: Object.keys(errors).length === 0 ? site : null, errors };
 }
-
-/** Whether these are the last two words of a machine's key. */
-export const areLastWords = (id: string, typed: string): boolean =>
-  typed.trim().toLowerCase().split(/\s+/).join(' ') === keyWords(id).slice(4).join(' ');
 
 export type Step = 'register' | 'install' | 'authorize' | 'cluster' | 'attach';
 

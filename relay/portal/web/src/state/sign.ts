@@ -29,8 +29,6 @@ export const NO_KNOCK = 'A'.repeat(43);
 /** The site may be below that level, and the door's plan does not know who will sign. */
 const RS256_LINE = '! passkey  uses RS256, so the site rises to feature level 4 if it is below: no node can return to 0.3 afterwards';
 
-export type { Change };
-
 /** A change as it would be signed, and what it would do. */
 export interface Draft {
   payload: Bytes;

@@ -1,7 +1,7 @@
 // The browser's passkey prompts. Loaded on demand. Each function prompts once, and rejects with an `ApiError` that says why.
 
 import { ApiError } from '../api/client.ts';
-import { type Bytes, concat, sha256, unbase64url } from '../signed/bytes.ts';
+import { type Bytes, concat, random, sha256, unbase64url } from '../signed/bytes.ts';
 import { digestOf } from '../signed/dsse.ts';
 import { compress, fromDer, recoverKeys } from '../signed/es256.ts';
 import { toNumber } from '../signed/field.ts';
@@ -24,7 +24,6 @@ export interface Passkey {
 }
 
 const failure = (detail: string): ApiError => new ApiError({ type: 'passkey', status: 0, title: 'The passkey was not used', detail, remedy: null });
-const random = (): Bytes => crypto.getRandomValues(new Uint8Array(32));
 
 /** Browsers report most causes as `NotAllowedError`, so that a page cannot probe for credentials. */
 function explain({ name, message }: Error): string {
@@ -46,8 +45,8 @@ export async function create(name: string): Promise<{ handle: Bytes; credential:
   const publicKey: PublicKeyCredentialCreationOptions = {
     rp: { name: 'qb' },
     // With a repeated id, the authenticator would overwrite a passkey that sites may know.
-    user: { id: random(), name, displayName: name },
-    challenge: random(),
+    user: { id: random(32), name, displayName: name },
+    challenge: random(32),
     // ES256 comes first, because only its public key can be computed in another browser. The others need a link there.
     pubKeyCredParams: [COSE_ES256, COSE_EDDSA, COSE_RS256].map((alg) => ({ type: 'public-key', alg })),
     authenticatorSelection: { residentKey: 'required', requireResidentKey: true, userVerification: 'required' },
@@ -82,7 +81,7 @@ async function assertion(challenge: Bytes, handles: Bytes[]): Promise<Record<'ha
 
 /** Lets the user choose an existing passkey. An assertion contains no public key, so it is computed from the signature. */
 export async function discover(): Promise<Passkey> {
-  const { handle, signature, authenticator, client } = await assertion(random(), []);
+  const { handle, signature, authenticator, client } = await assertion(random(32), []);
   const sig = fromDer(signature);
   if (!sig) throw failure('This passkey needs its link in a new browser, because it does not use ES256. Open the link that you saved, or copy it from the login page of the browser that created the passkey.');
   return { handle, candidates: recoverKeys(sig, await sha256(authenticator, await sha256(client))) };

@@ -3,8 +3,8 @@
 import { ChannelResult } from '../../pages/operations/channels.tsx';
 import { hasSecret, named } from '../../signed/operations.ts';
 import type { VerifiedSite } from '../../signed/site.ts';
-import type { ChannelFields, ChannelText } from '../../state/forminput.ts';
-import { CheckField, Picker, SelectField, TextField } from '../controls.tsx';
+import type { ChannelFields } from '../../state/forminput.ts';
+import { bind, CheckField, Picker, SelectField, TextField } from '../controls.tsx';
 import { defineForm } from '../form.ts';
 import { CHANNEL_TYPES, channelCommand, channelFields, readChannel } from './channelsettings.ts';
 import { checkName, chosenHolders, edited, HoldersField, keepsSecret, requireCovered, SecretNotice, sealing, secretFlags } from './secret.tsx';
@@ -14,8 +14,6 @@ interface FieldsProps {
   fields: ChannelFields;
   edit(typed: Partial<ChannelFields>): void;
 }
-
-const bind = ({ fields, edit }: FieldsProps, name: ChannelText) => ({ value: fields[name], set: (text: string) => edit({ [name]: text }) });
 
 function ServerFields(props: FieldsProps) {
   const type = CHANNEL_TYPES.get(props.fields.type);

@@ -4,7 +4,8 @@ import type { Channel } from '../../signed/operations.ts';
 import { parseHours } from '../../state/calendar/window.ts';
 import { MINUTE } from '../../state/calendar/zone.ts';
 import type { ChannelFields } from '../../state/forminput.ts';
-import { durationText, parseDuration } from '../times.ts';
+import { durationText } from '../../state/units.ts';
+import { parseDuration } from '../times.ts';
 import type { Described } from './secret.tsx';
 import { flags, parsed, readCertificates, readName, readUrl, refuse } from './typed.ts';
 

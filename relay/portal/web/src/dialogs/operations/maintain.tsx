@@ -7,8 +7,8 @@ import { siteWindow, TASKS } from '../../state/calendar/orders.ts';
 import { WEEKDAYS } from '../../state/calendar/window.ts';
 import { clockText, dayAt, dayText, hoursText, isoDate } from '../../state/calendar/zone.ts';
 import { byName, plural } from '../../state/format.ts';
-import type { MaintainInput, Presets, ScheduleFields, ScheduleText } from '../../state/forminput.ts';
-import { Confirmation, Picker, SelectField, TextField, unconfirmed } from '../controls.tsx';
+import type { MaintainInput, Presets, ScheduleFields } from '../../state/forminput.ts';
+import { bind, Confirmation, Picker, SelectField, TextField, unconfirmed } from '../controls.tsx';
 import { defineForm } from '../form.ts';
 import { DrainFields } from './drain.tsx';
 import { dayName, drains, ORDER_NODES, readSchedule, type Scheduled, scheduleFields, selection } from './schedule.ts';
@@ -30,7 +30,6 @@ const EFFECTS: Record<Task, string> = {
   'power-off': 'Switches off every machine now. Only somebody on site can switch them on again.',
 };
 
-const bind = ({ fields, edit }: FieldsProps, name: ScheduleText) => ({ value: fields[name], set: (text: string) => edit({ [name]: text }) });
 const options = (labels: Record<string, string>) => Object.entries(labels).map(([value, label]) => ({ value, label }));
 
 function MachineFields(props: FieldsProps) {

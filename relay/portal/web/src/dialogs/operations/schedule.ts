@@ -14,7 +14,8 @@ import { openings, parseHours, parseWindow, WEEKDAYS } from '../../state/calenda
 import { DAY, dayAt, isoDate, MINUTE, parseDate, type Span, weekday } from '../../state/calendar/zone.ts';
 import { byName } from '../../state/format.ts';
 import type { ScheduleFields } from '../../state/forminput.ts';
-import { durationText, parseDuration } from '../times.ts';
+import { durationText } from '../../state/units.ts';
+import { parseDuration } from '../times.ts';
 import { deletesMore, drainFlags, readDrain } from './drain.tsx';
 import { nodeArgument } from './secret.tsx';
 import { flags, parsed, readCount, refuse } from './typed.ts';

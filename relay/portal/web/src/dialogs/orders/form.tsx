@@ -8,6 +8,7 @@ import type { Presets } from '../../state/forminput.ts';
 import { Icon } from '../../ui/icons.tsx';
 import { Confirmation, Picker, TextField, unconfirmed } from '../controls.tsx';
 import { defineForm, type FormView, NO_HISTORY, orBlocked } from '../form.ts';
+import { quoted } from '../operations/typed.ts';
 import { ADOPTION_ORDERS } from './adoption.ts';
 import { descriptionOf, hasPage, INDIRECT, titleOf } from './catalogue.ts';
 import { type Field, readFields } from './fields.ts';
@@ -29,9 +30,6 @@ const plainSpec = (order: ActionName): OrderSpec<Record<string, Json>> => ({
 });
 
 const specOf = (order: ActionName) => (SPECS[order] as OrderSpec<Record<string, Json>> | undefined) ?? (Object.hasOwn(INDIRECT, order) || hasPage(order) ? undefined : plainSpec(order));
-
-/** An argument for a POSIX shell. */
-const quoted = (word: string): string => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
 
 function Control({ field, set }: { field: Field; set(text: string): void }) {
   const { name, spec, choices, text, value, error, isList, isOptional } = field;

@@ -6,7 +6,8 @@ import { byteLength } from '../../signed/bytes.ts';
 import { NAMED } from '../../signed/named.ts';
 import { labelFault } from '../../signed/names.ts';
 import { isPlain, type Json } from '../../signed/strict.ts';
-import { durationText, parseDuration, parseTime } from '../times.ts';
+import { durationText } from '../../state/units.ts';
+import { parseDuration, parseTime } from '../times.ts';
 
 /** The keywords that docs/orders.schema.json uses. */
 export interface Schema {

@@ -2,11 +2,11 @@
 
 import type { ComponentChildren } from 'preact';
 import type { ActionName, Actions } from '../../signed/actions.ts';
+import type { Change } from '../../signed/orders.ts';
 import type { VerifiedSite } from '../../signed/site.ts';
 import type { Json } from '../../signed/strict.ts';
 import type { SiteData } from '../../state/data.ts';
 import { byName } from '../../state/format.ts';
-import type { Change } from '../../state/sign.ts';
 import type { Option } from '../controls.tsx';
 import type { Verified } from '../form.ts';
 import type { Schema } from './schema.ts';

@@ -4,13 +4,14 @@ import type { KeyClass, NewKey, Role } from '../../signed/actions.ts';
 import { byteLength } from '../../signed/bytes.ts';
 import { ADMIN_PREFIX } from '../../signed/fleet/entry.ts';
 import { isName } from '../../signed/names.ts';
+import type { Change } from '../../signed/orders.ts';
 import type { VerifiedSite } from '../../signed/site.ts';
 import { visible } from '../../signed/strict.ts';
 import type { PersonFields } from '../../state/forminput.ts';
-import type { Change } from '../../state/sign.ts';
+import { durationText } from '../../state/units.ts';
 import { Picker, TextField } from '../controls.tsx';
 import type { FormView } from '../form.ts';
-import { durationText, parseDuration } from '../times.ts';
+import { parseDuration } from '../times.ts';
 
 const NAME_BYTES = 128;
 const LONGEST_KEY_MS = 3_650 * 86_400_000;

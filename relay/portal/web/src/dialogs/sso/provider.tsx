@@ -5,7 +5,7 @@ import type { VerifiedSite } from '../../signed/site.ts';
 import { providerChange } from '../../state/differences/sso.ts';
 import type { GroupFields, PresetName, ProviderFields } from '../../state/forminput.ts';
 import { Segmented } from '../../ui/controls.tsx';
-import { CheckField, Picker, SelectField, TextField } from '../controls.tsx';
+import { bind, CheckField, Picker, SelectField, TextField } from '../controls.tsx';
 import { defineForm } from '../form.ts';
 import { attempt } from '../operations/typed.ts';
 import { nodeChoices } from '../orders/spec.ts';
@@ -20,9 +20,6 @@ interface Props {
   edit(typed: Partial<ProviderFields>): void;
   site: VerifiedSite;
 }
-
-type TextName = { [N in keyof ProviderFields]: string extends ProviderFields[N] ? N : never }[keyof ProviderFields];
-const bind = ({ fields, edit }: Props, name: TextName) => ({ value: fields[name], set: (text: string) => edit({ [name]: text }) });
 
 const issuerHelp = ({ issuer, cliClient, portalClient }: ProviderFields): string =>
   issuer.includes('/application/o/') && cliClient && portalClient

@@ -10,9 +10,10 @@ import { parseJwks } from '../../signed/sso/jwks.ts';
 import { GROUP_PREFIX } from '../../signed/sso/names.ts';
 import { isPlain } from '../../signed/strict.ts';
 import type { GroupFields, PresetName, ProviderFields } from '../../state/forminput.ts';
+import { durationText } from '../../state/units.ts';
 import { flags, quoted, readCertificates, refuse } from '../operations/typed.ts';
 import { nodeArg } from '../orders/spec.ts';
-import { durationText, parseDuration } from '../times.ts';
+import { parseDuration } from '../times.ts';
 
 const MOST = { groups: 64, machines: 7, scopes: 8, certificates: 2 };
 const DEFAULT_MACHINES = 5;

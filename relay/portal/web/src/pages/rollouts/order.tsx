@@ -2,7 +2,6 @@
 
 import type { ComponentChildren } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
-import { durationText } from '../../dialogs/times.ts';
 import type { Rollout } from '../../signed/fleet/entry.ts';
 import type { LoggedOrder } from '../../signed/fleet/log.ts';
 import { pairs } from '../../signed/sentence.ts';
@@ -13,6 +12,7 @@ import { withFleet } from '../../state/fleet/summary.ts';
 import { age, capitalized, plural, thousands } from '../../state/format.ts';
 import { type Control, useTask } from '../../state/tasks.ts';
 import { siteAt } from '../../state/terminal.ts';
+import { durationText } from '../../state/units.ts';
 import { Card, Rows } from '../../ui/card.tsx';
 import { Filter, Segmented } from '../../ui/controls.tsx';
 import { Cmd, Link, ProblemCard, Time } from '../../ui/parts.tsx';

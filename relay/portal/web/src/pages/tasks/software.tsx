@@ -9,11 +9,11 @@ import { data, useLive } from '../../state/data.ts';
 import { shortId, size } from '../../state/format.ts';
 import type { Operation } from '../../state/operations.ts';
 import { type Printed, useQuery, useTask } from '../../state/tasks.ts';
+import { architecturesOf } from '../../state/trusted/download.ts';
 import { Copy, Link, ProblemCard } from '../../ui/parts.tsx';
 import { Unanswered } from '../../ui/task.tsx';
 import { Download, FileField, OperationForm, type SiteProps } from './parts.tsx';
 
-const ARCHITECTURES: Record<string, string> = { x86_64: 'amd64', aarch64: 'arm64' };
 const OTHER = { value: 'other', label: 'Another version' };
 const PLACES = [{ value: 'here', label: 'This computer' }, { value: 'site', label: 'A node of the site' }];
 
@@ -40,7 +40,7 @@ export function KubernetesForm({ site }: SiteProps) {
   if (!releases.value) return <Unanswered answer={releases}>Reading the catalogue.</Unanswered>;
   const option = chosen || (releases.value.find((release) => release.default)?.version ?? '');
   const version = newestPatch(option === OTHER.value ? number : option, releases.value.map((one) => one.version));
-  const inUse = [...new Set(nodes.flatMap(({ facts }) => ARCHITECTURES[facts?.arch ?? ''] ?? []))].sort().join(' and ');
+  const inUse = architecturesOf(nodes).sort().join(' and ');
   const architectures = typed || inUse || 'amd64';
   const noteOf = (one: Release): string =>
     `${one.supported ? 'supported until' : 'support ended'} ${one.end_of_support}${bundles.some((b) => b.name === 'kubeadm' && b.version === one.version) ? '; at the site' : ''}`;

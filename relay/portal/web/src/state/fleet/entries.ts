@@ -3,7 +3,7 @@
 import { ApiError, asProblem, get, post } from '../../api/client.ts';
 import type { FleetPendingView, FleetView, Problem } from '../../api/schema.ts';
 import type { Label } from '../../signed/actions.ts';
-import { base64url, text, utf8 } from '../../signed/bytes.ts';
+import { base64url, random, text, utf8 } from '../../signed/bytes.ts';
 import { digestOf, FLEET_ENTRY, INTENT } from '../../signed/dsse.ts';
 import { parseEnvelope } from '../../signed/envelope.ts';
 import type { Body } from '../../signed/fleet/entry.ts';
@@ -34,7 +34,7 @@ export async function signFounding({ name, admin, person, recovery }: NewSite, p
   await loadModule();
   const founding = {
     name,
-    nonce: base64url(crypto.getRandomValues(new Uint8Array(16))),
+    nonce: base64url(random(16)),
     founders: [{ admin, name: person, keys: [{ key: passkey.public, class: 'passkey', expires_ms: null }] }],
     recovery: { threshold: 1, keys: [recovery] },
   };

@@ -2,7 +2,7 @@
 
 import { ApiError, asProblem, get, post } from '../../api/client.ts';
 import type { JoinedView, LoginChallenge } from '../../api/schema.ts';
-import { base64url, sha256, text, utf8 } from '../../signed/bytes.ts';
+import { base64url, random, sha256, text, utf8 } from '../../signed/bytes.ts';
 import { CHARTER, INTENT } from '../../signed/dsse.ts';
 import { SiteReader } from '../../signed/reader.ts';
 import type { VerifiedSite } from '../../signed/site.ts';
@@ -35,7 +35,7 @@ export async function signCharter({ name, admin, person, recovery }: NewSite, pa
   const charter = {
     v: 1,
     name,
-    nonce: base64url(crypto.getRandomValues(new Uint8Array(16))),
+    nonce: base64url(random(16)),
     founders: [{ admin, name: person, keys: [{ key: passkey.public, class: 'passkey', expires_ms: null }] }],
     recovery: { threshold: 1, keys: [recovery] },
     relays: [{ url: location.origin, key: relayKey }],

@@ -2,7 +2,7 @@
 
 import { post } from '../../api/client.ts';
 import type { CertificateView } from '../../api/schema.ts';
-import { type Bytes, base64, base64url, concat, sha256, text, unbase64url, utf8 } from '../../signed/bytes.ts';
+import { type Bytes, base64, base64url, concat, random, sha256, text, unbase64url, utf8 } from '../../signed/bytes.ts';
 import { GRANT } from '../../signed/dsse.ts';
 import { generateKeyPair } from '../../signed/keypair.ts';
 import type { SiteData } from '../data.ts';
@@ -73,7 +73,7 @@ export async function newKubeconfig(d: SiteData, cluster: string, endpoint: stri
     client_key: tunnel.x,
     issued_ms: now,
     expires_ms: now + GRANT_MS,
-    nonce: base64url(crypto.getRandomValues(new Uint8Array(16))),
+    nonce: base64url(random(16)),
   };
   const body = { grant: text(await signPayload(GRANT, utf8(JSON.stringify(grant)))), request: base64(request), tunnel_secret: base64(unbase64url(tunnel.d ?? '', 32)) };
   const issued = await post<CertificateView>(`${d.base}/clusters/${encodeURIComponent(cluster)}/certificate`, body, ANSWER_MS);

@@ -3,10 +3,11 @@
 import { ApiError, asProblem, getText } from '../../api/client.ts';
 import type { NodeView } from '../../api/schema.ts';
 import type { Actions } from '../../signed/intent.ts';
+import type { Change } from '../../signed/orders.ts';
 import { byKey, sorted } from '../../signed/schema.ts';
 import type { VerifiedSite } from '../../signed/site.ts';
 import type { SiteData } from '../data.ts';
-import { type Change, deliver, draft, NO_KNOCK, payloadOf, type Progress, send } from '../sign.ts';
+import { deliver, draft, NO_KNOCK, payloadOf, type Progress, send } from '../sign.ts';
 import { loadVerified } from '../verified.ts';
 import { unfounded } from './founding.ts';
 
