@@ -2,8 +2,9 @@
 
 import rules from '../api/alerts.json';
 import type { AlertView } from '../api/schema.ts';
+import { FormButton } from '../ui/order.tsx';
 import { Rules } from './rules.tsx';
-import { dialog, route, setQuery, sitePath } from '../state/app.ts';
+import { route, setQuery, sitePath } from '../state/app.ts';
 import { data, useLive } from '../state/data.ts';
 import { plural } from '../state/format.ts';
 import { visible } from '../signed/strict.ts';
@@ -46,8 +47,8 @@ export function AlertRow({ a, isNode }: { a: AlertView; isNode: boolean }) {
           <Remedy>{remedy}</Remedy>
           {ofSite && !a.silenced ? (
             <div class="row wrap gap">
-              {a.acknowledged_by ? null : <button type="button" class="btn" onClick={() => (dialog.value = { kind: 'acknowledge', rule: a.rule, subject: a.subject, since: a.since })}>Acknowledge</button>}
-              <button type="button" class="btn" onClick={() => (dialog.value = { kind: 'silence', rule: a.rule, subject: a.subject })}>Silence</button>
+              {a.acknowledged_by ? null : <FormButton input={{ kind: 'acknowledge', rule: a.rule, subject: a.subject, since: a.since }}>Acknowledge</FormButton>}
+              <FormButton input={{ kind: 'silence', rule: a.rule, subject: a.subject }}>Silence</FormButton>
             </div>
           ) : null}
         </div>

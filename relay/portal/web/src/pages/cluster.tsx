@@ -12,7 +12,7 @@ import { Icon } from '../ui/icons.tsx';
 import { Chip, clusterTone, Cmd, Empty, Findings, Ident, isHeard, Link, Loading, Observed, PageHead, Rehearsal, Remedy, roleWord, Stale, Status, Time, type Tone, Why } from '../ui/parts.tsx';
 import { Overview } from './overview.tsx';
 import { Lazy } from '../ui/lazy.tsx';
-import { OrderButton } from '../ui/order.tsx';
+import { FormButton, OrderButton } from '../ui/order.tsx';
 import { mayDownload, Reach, useKubeconfig } from './trusted/kubeconfig.tsx';
 import { Workloads } from './workloads.tsx';
 import { History } from './events.tsx';
@@ -212,7 +212,7 @@ function Members({ c, nodes }: { c: ClusterView; nodes: NodeView[] }) {
               <td>{m.done === 'none' ? '' : m.done}</td>
               <td class="num nowrap">
                 {c.rehearsal ? null : <OrderButton order="cluster.label" fields={{ cluster: c.name, node: m.host }} look="sm">Labels and taints</OrderButton>}{' '}
-                <button type="button" class="btn sm" onClick={() => (dialog.value = { kind: 'detach', cluster: c.name, nodes: [{ id: m.node, name: m.host }] })}>Detach</button>
+                <FormButton look="sm" input={{ kind: 'detach', cluster: c.name, nodes: [{ id: m.node, name: m.host }] }}>Detach</FormButton>
               </td>
             </tr>
           );

@@ -8,9 +8,9 @@ import { idFault } from '../dialogs/people/fields.tsx';
 import { HOUR } from '../signed/members.ts';
 import { visible } from '../signed/strict.ts';
 import type { Trust } from '../signed/trust.ts';
-import { dialog } from '../state/app.ts';
 import { type SiteData, usePart } from '../state/data.ts';
 import { Card } from '../ui/card.tsx';
+import { FormButton } from '../ui/order.tsx';
 import { Chip, Copy, ProblemCard, Time } from '../ui/parts.tsx';
 
 const IP_ADDRESS = /^https?:\/\/(\[|[\d.]+[:/])/;
@@ -79,7 +79,7 @@ export function JoinRequests() {
             <li key={admin}>
               <span class="grow"><span class="nm">{admin}</span><span class="sub2 block">expires <Time at={expires} /></span></span>
               {keys > 1 ? <Chip tone="act">{keys} different keys</Chip> : null}
-              <button type="button" class="btn sm p" onClick={() => { dialog.value = { kind: 'person-confirm' }; }}>Confirm</button>
+              <FormButton look="sm p" input={{ kind: 'person-confirm' }}>Confirm</FormButton>
             </li>
           );
         })}

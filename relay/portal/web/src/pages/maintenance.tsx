@@ -1,20 +1,17 @@
 // Scheduled maintenance, the policies for maintenance, drains and healing, and the nodes being healed.
 
 import type { CareView, DrainPolicyView, HealingView, MaintenancePolicyView } from '../api/schema.ts';
-import { type Dialog, dialog, sitePath } from '../state/app.ts';
+import { sitePath } from '../state/app.ts';
 import { timeText } from '../state/maintenance.ts';
 import { usePart } from '../state/data.ts';
 import { plural } from '../state/format.ts';
 import { Card, Rows } from '../ui/card.tsx';
+import { FormButton } from '../ui/order.tsx';
 import { Cmd, Link, Loading, PageHead, Stale, Status, Time } from '../ui/parts.tsx';
 import { Queue } from './operations/queue.tsx';
 import { Schedule } from './operations/schedule.tsx';
 import { BackupTargets } from './operations/targets.tsx';
 import { SystemUpdates } from './operations/updates.tsx';
-
-const Opens = ({ what, children }: { what: Dialog; children: string }) => (
-  <button type="button" class="btn" onClick={() => { dialog.value = what; }}>{children}</button>
-);
 
 /** The door names a command for what the buttons below do. */
 const withoutCommand = (reason: string): string => reason.replace(/ \(run `qb heal \w+`\)|: qb heal set$/, '');
@@ -39,8 +36,8 @@ function Healing({ view }: { view: HealingView }) {
             <dd>{isOn && view.replace_after_s !== null ? `workers with nodes from the pool, ${timeText(view.replace_after_s)} after they are cordoned` : 'never'}</dd>
           </dl>
           <div class="row wrap gap">
-            {isOn || view.paused ? <Opens what={{ kind: 'pause-healing', paused: !view.paused }}>{view.paused ? 'Resume healing' : 'Pause healing'}</Opens> : null}
-            <Opens what={{ kind: 'healing' }}>Edit healing policy</Opens>
+            {isOn || view.paused ? <FormButton input={{ kind: 'pause-healing', paused: !view.paused }}>{view.paused ? 'Resume healing' : 'Pause healing'}</FormButton> : null}
+            <FormButton input={{ kind: 'healing' }}>Edit healing policy</FormButton>
           </div>
         </div>
       </Card>
@@ -78,7 +75,7 @@ const Policy = ({ view }: { view: MaintenancePolicyView }) => (
         <dd>{view.drain_upgrades ? 'drain each node first' : 'do not drain nodes'}</dd>
       </dl>
       <div class="row wrap gap">
-        <Opens what={{ kind: 'maintenance' }}>Edit maintenance policy</Opens>
+        <FormButton input={{ kind: 'maintenance' }}>Edit maintenance policy</FormButton>
       </div>
     </div>
   </Card>
@@ -96,7 +93,7 @@ const Drains = ({ view }: { view: DrainPolicyView }) => (
         <dd>{timeText(view.timeout_s ?? 1_800)}, then {view.on_timeout === 'delete' ? 'pods are deleted despite their budgets' : 'the drain is undone'}</dd>
       </dl>
       <div class="row wrap gap">
-        <Opens what={{ kind: 'drain-policy' }}>Edit drain policy</Opens>
+        <FormButton input={{ kind: 'drain-policy' }}>Edit drain policy</FormButton>
       </div>
     </div>
   </Card>
@@ -108,7 +105,7 @@ export function MaintenancePage() {
   return (
     <>
       <PageHead title="Maintenance" sub="When machines are updated, rebooted or drained, and how unhealthy nodes are handled.">
-        <button type="button" class="btn p" onClick={() => { dialog.value = { kind: 'maintain' }; }}>Schedule maintenance</button>
+        <FormButton look="p" input={{ kind: 'maintain' }}>Schedule maintenance</FormButton>
       </PageHead>
       <Stale resource={resource} />
       <div class="maintenance">

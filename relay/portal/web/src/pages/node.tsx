@@ -16,7 +16,7 @@ import { Services } from './workloads.tsx';
 import { History } from './events.tsx';
 import { nodeWord } from './nodetable.tsx';
 import { Tabs } from '../ui/controls.tsx';
-import { OrderButton } from '../ui/order.tsx';
+import { FormButton, OrderButton } from '../ui/order.tsx';
 
 const TABS = [
   ['now', 'Now'],
@@ -194,17 +194,17 @@ export function NodePage({ name }: { name: string }) {
           </button>
         ) : null}
         {n.state === 'attached' && n.cluster ? (
-          <button type="button" class="btn" onClick={() => (dialog.value = { kind: 'detach', cluster: n.cluster ?? '', nodes: [n] })}>
+          <FormButton input={{ kind: 'detach', cluster: n.cluster ?? '', nodes: [n] }}>
             Detach
-          </button>
+          </FormButton>
         ) : null}
         {n.state === 'pool' || n.state === 'attached' ? (
           <>
-            <button type="button" class="btn" onClick={() => (dialog.value = { kind: 'label', node: n })}>
+            <FormButton input={{ kind: 'label', node: n }}>
               Label
-            </button>
+            </FormButton>
             {n.probation || n.no_vote || n.quarantine.length > 0 ? (
-              <button type="button" class="btn" onClick={() => (dialog.value = { kind: 'reauthorize', node: n })}>{n.probation ? 'End probation' : 'Authorize again'}</button>
+              <FormButton input={{ kind: 'reauthorize', node: n }}>{n.probation ? 'End probation' : 'Authorize again'}</FormButton>
             ) : null}
             {n.cluster ? (
               <OrderButton order="cluster.label" fields={{ cluster: n.cluster, node: n.name }}>Kubernetes labels</OrderButton>

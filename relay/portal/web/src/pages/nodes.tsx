@@ -7,6 +7,7 @@ import { data, useLive } from '../state/data.ts';
 import { nodesCsv, save } from '../state/export.ts';
 import { cameByRelay, isMember, nodeFilter, orderOf, sortNodes } from '../state/filter.ts';
 import { plural, size } from '../state/format.ts';
+import { FormButton } from '../ui/order.tsx';
 import { SetupLinks } from '../ui/setuplinks.tsx';
 import { Icon } from '../ui/icons.tsx';
 import { Empty, isOld, Link, Loading, nodeTone, PageHead, Stale, Status } from '../ui/parts.tsx';
@@ -144,9 +145,9 @@ export function NodesPage() {
       {pool.length > 0 ? (
         <Section title="Pool" note={`${plural(pool.length, 'node')} · ${plural(cores, 'core')} · ${size(memory)}`} list={pool}>
           {target ? (
-            <button type="button" class="btn sm" onClick={() => (dialog.value = { kind: 'attach', cluster: target.name, nodes: chosenPool })}>
+            <FormButton look="sm" input={{ kind: 'attach', cluster: target.name, nodes: chosenPool }}>
               Attach to a cluster
-            </button>
+            </FormButton>
           ) : null}
         </Section>
       ) : null}

@@ -9,16 +9,15 @@ import { keyText, keyWords } from '../signed/keytext.ts';
 import { type Admin, classOf, isFull, LEVEL } from '../signed/members.ts';
 import { visible } from '../signed/strict.ts';
 import type { Trust } from '../signed/trust.ts';
-import { dialog, now } from '../state/app.ts';
+import { now } from '../state/app.ts';
 import { data, type SiteData, useLive } from '../state/data.ts';
 import { plural } from '../state/format.ts';
-import type { FormInput } from '../state/forminput.ts';
 import { door, logout, signingKey } from '../state/session.ts';
 import { terminal } from '../state/terminal.ts';
 import { Card, Rows } from '../ui/card.tsx';
 import { Filter } from '../ui/controls.tsx';
 import { Icon } from '../ui/icons.tsx';
-import { OrderButton } from '../ui/order.tsx';
+import { FormButton, OrderButton } from '../ui/order.tsx';
 import { Chip, Cmd, Ident, PageHead, ProblemCard, Time } from '../ui/parts.tsx';
 import { InviteCard, JoinRequests } from './invite.tsx';
 import { KeyCard } from './keycard.tsx';
@@ -56,10 +55,6 @@ function useTrust(d: SiteData): [Trust | null, Problem | null] {
   return state;
 }
 
-const FormButton = ({ input, look = 'sm', label, children }: { input: FormInput; look?: string; label?: string; children: string }) => (
-  <button type="button" class={`btn ${look}`} aria-label={label} onClick={() => { dialog.value = input; }}>{children}</button>
-);
-
 /** What the loss of the last lasting owner key would mean. `recoverable`: null where nobody knows. */
 export function LastKey({ recoverable }: { recoverable: boolean | null }) {
   const lost = {
@@ -73,7 +68,7 @@ export function LastKey({ recoverable }: { recoverable: boolean | null }) {
       <div class="grow">
         <b>This site has only one permanent owner key outside browsers.</b> <span class="muted">{lost}</span>
         {recoverable === false ? null : <Cmd>qb recovery show</Cmd>}
-        <p class="gap"><FormButton input={{ kind: 'person-add', role: 'owner' }}>Add a second owner</FormButton></p>
+        <p class="gap"><FormButton look="sm" input={{ kind: 'person-add', role: 'owner' }}>Add a second owner</FormButton></p>
       </div>
     </div>
   );
@@ -95,7 +90,7 @@ function KeyRow({ admin, held, isEditable }: { admin: string; held: NewKey; isEd
         <span class="sub2 block" translate={false}>{keyWords(key).join(' ')}</span>
         <Expiry at={held.expires_ms} />
       </span>
-      {isEditable ? <FormButton input={{ kind: 'key-revoke', admin, key }} label={`Revoke key ${keyText(key)}`}>Revoke</FormButton> : null}
+      {isEditable ? <FormButton look="sm" input={{ kind: 'key-revoke', admin, key }} label={`Revoke key ${keyText(key)}`}>Revoke</FormButton> : null}
     </li>
   );
 }
@@ -141,9 +136,9 @@ function Person({ admin, person, grants, invite }: PersonProps) {
         <li>
           {isOwn ? (
             <>
-              <FormButton input={{ kind: 'person-role', admin }}>Change role</FormButton>
+              <FormButton look="sm" input={{ kind: 'person-role', admin }}>Change role</FormButton>
               {invite ? <button type="button" class="btn sm" onClick={() => invite(admin)}>Add passkey</button> : null}
-              <FormButton input={{ kind: 'key-add', admin }}>Add public key</FormButton>
+              <FormButton look="sm" input={{ kind: 'key-add', admin }}>Add public key</FormButton>
             </>
           ) : <span class="muted grow">The fleet manages their role and keys for all its sites.</span>}
           {grants ? <OrderButton order="cluster.grant" fields={{ admin }} look="sm">Grant cluster role</OrderButton> : null}
@@ -201,7 +196,7 @@ function People({ d }: { d: SiteData }) {
     <>
       <PageHead title="People" sub="Who may do what, and with which keys">
         {door.value === 'in' ? <button type="button" class="btn" onClick={() => void logout()}>Log out</button> : null}
-        <FormButton input={{ kind: 'person-add' }} look="">Add by public key</FormButton>
+        <FormButton input={{ kind: 'person-add' }}>Add by public key</FormButton>
         {invite ? <button type="button" class="btn p" onClick={() => invite('')}><Icon name="plus" />Invite a person</button> : null}
       </PageHead>
       <div class="two">

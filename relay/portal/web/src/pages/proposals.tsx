@@ -5,10 +5,11 @@ import { OPEN_MS, type Proposal } from '../signed/proposals.ts';
 import { roleFor, subjectOf } from '../signed/rights.ts';
 import type { VerifiedSite } from '../signed/site.ts';
 import { authorLabel } from '../signed/sso/names.ts';
-import { dialog, now, sitePath } from '../state/app.ts';
+import { now, sitePath } from '../state/app.ts';
 import { age } from '../state/format.ts';
 import type { Proposals } from '../state/proposals.ts';
 import { ownSigner } from '../state/session.ts';
+import { FormButton } from '../ui/order.tsx';
 import { Link, Status, Time, type Tone } from '../ui/parts.tsx';
 
 /** The state for people. No admin signs an outcome, so a decision is the door's claim until a checkpoint covers it. */
@@ -24,7 +25,7 @@ function Buttons({ proposal: { id, digest, by, order, pending }, site }: { propo
   const who = ownSigner(site.trust);
   const mayDecline = who && LEVEL[who.role] >= LEVEL[roleFor(order)] && subjectOf(order) !== who.admin;
   const button = (verb: 'approve' | 'close', text: string) => (
-    <button type="button" class="btn" onClick={() => (dialog.value = { kind: 'proposal', id, digest, verb })}>{text}</button>
+    <FormButton input={{ kind: 'proposal', id, digest, verb }}>{text}</FormButton>
   );
   return (
     <div class="row wrap gap">

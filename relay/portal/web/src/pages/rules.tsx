@@ -1,10 +1,10 @@
 // The silences of a site, its channels, and the rules of its alerts.
 
 import { alerts } from '../signed/sentence.ts';
-import { dialog } from '../state/app.ts';
 import { data, useLive } from '../state/data.ts';
 import { Card, Rows } from '../ui/card.tsx';
 import { Lazy } from '../ui/lazy.tsx';
+import { FormButton } from '../ui/order.tsx';
 import { Chip, Time } from '../ui/parts.tsx';
 
 export function Rules() {
@@ -21,7 +21,7 @@ export function Rules() {
             alerts(s),
             <Time at={s.until} />,
             `${s.reason} (${s.by})`,
-            <button type="button" class="btn" aria-label={`End the silence of ${alerts(s)}`} onClick={() => { dialog.value = { kind: 'unsilence', rule: s.rule, subject: s.subject }; }}>End</button>,
+            <FormButton label={`End the silence of ${alerts(s)}`} input={{ kind: 'unsilence', rule: s.rule, subject: s.subject }}>End</FormButton>,
           ])}
         />
       </Card>
@@ -33,7 +33,7 @@ export function Rules() {
           rows={view.rules.map((r) => [
             <code>{r.rule}</code>,
             <>{r.fires} {r.changed ? <Chip tone="o">customized</Chip> : null}</>,
-            r.unit ? <button type="button" class="btn" aria-label={`Thresholds of ${r.rule}`} onClick={() => { dialog.value = { kind: 'threshold', rule: r.rule }; }}>Thresholds</button> : null,
+            r.unit ? <FormButton label={`Thresholds of ${r.rule}`} input={{ kind: 'threshold', rule: r.rule }}>Thresholds</FormButton> : null,
           ])}
         />
       </details>

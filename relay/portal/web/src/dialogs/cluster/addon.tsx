@@ -14,12 +14,13 @@ import { rangeText } from '../../state/cluster/versions.ts';
 import { shortId } from '../../state/format.ts';
 import { terminal } from '../../state/terminal.ts';
 import { Differences } from '../../ui/differences.tsx';
+import { FormButton } from '../../ui/order.tsx';
 import { Link } from '../../ui/parts.tsx';
 import { CheckField, SelectField } from '../controls.tsx';
 import { defineForm, type FormContext, type FormView, type InputOf, orBlocked } from '../form.ts';
 import { close } from '../frame.tsx';
 import { PAGE_FORMS } from '../orders/catalogue.ts';
-import { assignments, commandLine, driverFault, FormButton, Notice, OptionField } from './parts.tsx';
+import { assignments, commandLine, driverFault, Notice, OptionField } from './parts.tsx';
 
 type Loaded = LoadedCluster & { bundles: NamedBundle[] };
 

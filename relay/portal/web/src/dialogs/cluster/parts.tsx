@@ -4,21 +4,12 @@ import type { ComponentChildren } from 'preact';
 import { capabilities } from '../../signed/drivers.ts';
 import type { Values } from '../../signed/objects.ts';
 import type { Software } from '../../signed/software.ts';
-import { dialog } from '../../state/app.ts';
 import type { OptionSpec } from '../../state/cluster/catalogue.ts';
 import type { Blocker } from '../../state/cluster/upgrade.ts';
 import { normalValue, optionHelp, wordsOf } from '../../state/cluster/values.ts';
-import type { FormInput } from '../../state/forminput.ts';
 import { Icon } from '../../ui/icons.tsx';
+import { FormButton } from '../../ui/order.tsx';
 import { SelectField, TextField } from '../controls.tsx';
-
-/** Opens a form. Screen readers also get `about`, which tells the buttons of a list apart. */
-export const FormButton = ({ input, look = '', about, children }: { input: FormInput; look?: string; about?: string; children: ComponentChildren }) => (
-  <button type="button" class={`btn ${look}`} onClick={() => { dialog.value = input; }}>
-    {children}
-    {about ? <span class="vh"> {about}</span> : null}
-  </button>
-);
 
 export const Notice = ({ tone = 'act', children }: { tone?: 'act' | 'bad'; children: ComponentChildren }) => (
   <div class={`why note ${tone}`}>

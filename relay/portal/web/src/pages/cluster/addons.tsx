@@ -1,7 +1,6 @@
 // The add-ons of a cluster, and the catalogue.
 
 import type { AddonView, BundleView, ClusterView } from '../../api/schema.ts';
-import { FormButton } from '../../dialogs/cluster/parts.tsx';
 import { sitePath } from '../../state/app.ts';
 import { bundleName, nextVersion } from '../../state/cluster/addons.ts';
 import { type AddonSpec, addonSpec, CATALOGUE, described } from '../../state/cluster/catalogue.ts';
@@ -10,6 +9,7 @@ import { data, useLive } from '../../state/data.ts';
 import { plural } from '../../state/format.ts';
 import { useHasModule } from '../../state/module.ts';
 import { Card } from '../../ui/card.tsx';
+import { FormButton } from '../../ui/order.tsx';
 import { Link, Loading, Observed, Remedy } from '../../ui/parts.tsx';
 
 const STATES = { applied: ['ok', 'applied'], waits: ['busy', 'waiting'], failed: ['bad', 'failed'] } as const;

@@ -2,10 +2,11 @@
 
 import { useEffect, useState } from 'preact/hooks';
 import type { BackupTargetsView, ClusterView, StoredBackupView } from '../../api/schema.ts';
-import { FormButton, Notice } from '../../dialogs/cluster/parts.tsx';
+import { Notice } from '../../dialogs/cluster/parts.tsx';
 import { backupKey, type ListedBackup, listBackups } from '../../state/cluster/backups.ts';
 import { usePart } from '../../state/data.ts';
 import { backupId, duration, plural, size } from '../../state/format.ts';
+import { FormButton } from '../../ui/order.tsx';
 import { InlineCmd, Loading, Remedy, Since, Stale, Time } from '../../ui/parts.tsx';
 import { BackupTargets } from '../operations/targets.tsx';
 

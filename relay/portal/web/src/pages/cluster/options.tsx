@@ -1,11 +1,11 @@
 // The options of a cluster, with their meanings and values.
 
 import type { ClusterView } from '../../api/schema.ts';
-import { FormButton, Notice } from '../../dialogs/cluster/parts.tsx';
+import { Notice } from '../../dialogs/cluster/parts.tsx';
 import { CATALOGUE } from '../../state/cluster/catalogue.ts';
 import { OPTION_GROUPS } from '../../state/cluster/options.ts';
 import { optionHelp } from '../../state/cluster/values.ts';
-import { OrderButton } from '../../ui/order.tsx';
+import { FormButton, OrderButton } from '../../ui/order.tsx';
 import { Chip, Observed } from '../../ui/parts.tsx';
 import { Registries } from './registries.tsx';
 import { Groups } from './groups.tsx';

@@ -1,8 +1,9 @@
 // The registries of a cluster, and the nodes that do not have them yet.
 
 import type { ClusterView, RegistryView } from '../../api/schema.ts';
-import { FormButton, Notice } from '../../dialogs/cluster/parts.tsx';
+import { Notice } from '../../dialogs/cluster/parts.tsx';
 import { utc } from '../../signed/sentence.ts';
+import { FormButton } from '../../ui/order.tsx';
 import { Chip } from '../../ui/parts.tsx';
 
 const describe = (one: RegistryView): string =>

@@ -1,7 +1,7 @@
 // The upgrade of a cluster: its progress, the versions on offer, and what blocks each.
 
 import type { ClusterUpgradeView, ClusterView } from '../../api/schema.ts';
-import { Blockers, FormButton } from '../../dialogs/cluster/parts.tsx';
+import { Blockers } from '../../dialogs/cluster/parts.tsx';
 import { sitePath } from '../../state/app.ts';
 import { upgradeBlockers } from '../../state/cluster/upgrade.ts';
 import { compareVersions } from '../../state/cluster/versions.ts';
@@ -9,6 +9,7 @@ import { data, useLive } from '../../state/data.ts';
 import { plural } from '../../state/format.ts';
 import { useHasModule } from '../../state/module.ts';
 import { Card } from '../../ui/card.tsx';
+import { FormButton } from '../../ui/order.tsx';
 import { Findings, Link, Loading, Observed, Time, Why } from '../../ui/parts.tsx';
 
 const STATES = { rolling: ['busy', 'running'], halted: ['act', 'stopped'], done: ['ok', 'finished'] } as const;

@@ -1,13 +1,13 @@
 // The form that gets the bundle of an add-on of the catalogue onto a site.
 
 import { useState } from 'preact/hooks';
-import { FormButton } from '../../dialogs/cluster/parts.tsx';
 import { CheckField, SelectField } from '../../dialogs/controls.tsx';
 import { isName } from '../../signed/names.ts';
 import { route, sitePath } from '../../state/app.ts';
 import { addonSpec, CATALOGUE, described } from '../../state/cluster/catalogue.ts';
 import { rangeText } from '../../state/cluster/versions.ts';
 import { data } from '../../state/data.ts';
+import { FormButton } from '../../ui/order.tsx';
 import { Link } from '../../ui/parts.tsx';
 import { OperationForm, type SiteProps } from './parts.tsx';
 
