@@ -37,7 +37,7 @@ const isAddress = (text: string): boolean =>
 
 const RESERVED = ['v1', 'assets', 'enroll', 'healthz', 'readyz', 'join', 'packages'];
 
-type Names = Record<'name' | 'admin' | 'person', string>;
+export type Names = Record<'name' | 'admin' | 'person', string>;
 
 /** The names of a new site and of its owner, whose full name is by default the id; null if a field has an error. */
 export function readNames(typed: Names): { names: Names | null; errors: Partial<Names> } {

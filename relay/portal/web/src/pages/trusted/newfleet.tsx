@@ -1,16 +1,17 @@
 // A new fleet at a relay: its name, whether to trust this portal, and recovery words.
 
-import { useEffect, useRef, useState } from 'preact/hooks';
-import { CheckField, Picker, SelectField, TextField } from '../../dialogs/controls.tsx';
+import { useRef, useState } from 'preact/hooks';
+import { Picker } from '../../dialogs/controls.tsx';
 import { go } from '../../state/app.ts';
 import { fleets } from '../../state/data.ts';
 import { registerFleet, signFounding } from '../../state/fleet/entries.ts';
 import { type BrowserKey, browserKey } from '../../state/keys.ts';
-import { readNames } from '../../state/newsite.ts';
-import { newRecoveryWords, type RecoveryWords } from '../../state/trusted/recovery.ts';
+import type { Names } from '../../state/newsite.ts';
+import type { RecoveryWords } from '../../state/trusted/recovery.ts';
 import { Card } from '../../ui/card.tsx';
 import { Cmd, PageHead } from '../../ui/parts.tsx';
-import { Failure, useWork, Words } from './parts.tsx';
+import { useFounding } from './founding.tsx';
+import { Failure } from './parts.tsx';
 
 const ANSWERS = [
   { value: 'trusted', label: 'Trust this portal', note: 'You create the fleet and start rollouts here, with a passkey.' },
@@ -19,19 +20,13 @@ const ANSWERS = [
 
 /** `orgs` are those of the session's key. */
 export function NewTrustedFleet({ orgs }: { orgs: string[] }) {
-  const [typed, setTyped] = useState({ name: '', admin: '', person: '' });
+  const { work, org, check, nameFields, wordFields } = useFounding('fleet', orgs);
   const [[answer], setAnswer] = useState<readonly string[]>([]);
-  const [chosenOrg, setOrg] = useState('');
-  const [recovery, setRecovery] = useState<RecoveryWords | null>(null);
-  const [isWritten, setWritten] = useState(false);
-  const [showsErrors, setShowsErrors] = useState(false);
   // After a failure, the same entry is sent again, so that there is no second fleet.
-  const [work, signed] = [useWork(), useRef({ typed: '', entry: '' })];
-  const { names, errors } = readNames(typed);
-  const [org, passkey] = [chosenOrg || orgs[0], browserKey.value?.class === 'passkey' ? browserKey.value : null];
-  useEffect(() => work.start(() => newRecoveryWords().then(setRecovery)), []);
+  const signed = useRef({ typed: '', entry: '' });
+  const passkey = browserKey.value?.class === 'passkey' ? browserKey.value : null;
 
-  const create = async (fleet: NonNullable<typeof names>, words: RecoveryWords, key: BrowserKey, inOrg: string): Promise<void> => {
+  const create = async (fleet: Names, words: RecoveryWords, key: BrowserKey, inOrg: string): Promise<void> => {
     const signedFor = JSON.stringify([fleet, key.public]);
     if (signed.current.typed !== signedFor) signed.current = { typed: signedFor, entry: await signFounding({ ...fleet, recovery: words.key }, key) };
     const id = await registerFleet(signed.current.entry, inOrg);
@@ -40,10 +35,9 @@ export function NewTrustedFleet({ orgs }: { orgs: string[] }) {
   };
   const submit = (event: Event): void => {
     event.preventDefault();
-    setShowsErrors(true);
-    if (names && recovery && isWritten && passkey && org && answer === 'trusted') work.start(() => create(names, recovery, passkey, org));
+    const ready = check();
+    if (ready && passkey && org && answer === 'trusted') work.start(() => create(ready.names, ready.recovery, passkey, org));
   };
-  const field = (name: keyof typeof typed) => ({ value: typed[name], set: (value: string) => setTyped((all) => ({ ...all, [name]: value })), error: showsErrors ? errors[name] : null });
   return (
     <>
       <PageHead title="New fleet" sub="A fleet gives many sites the same people, orders and rollouts" />
@@ -65,14 +59,8 @@ export function NewTrustedFleet({ orgs }: { orgs: string[] }) {
             <p class="t-act">This takes a passkey that belongs to an org at this relay, such as the one with which you created a site here. Log in with it.</p>
           ) : (
             <>
-              <TextField label="Name of the fleet" {...field('name')} help="Usually that of your company. It cannot be changed." />
-              <div class="field-pair">
-                <TextField label="Your user name" {...field('admin')} help="You become the fleet's owner." />
-                <TextField label="Your full name (optional)" {...field('person')} />
-              </div>
-              {orgs.length > 1 ? <SelectField label="Org" value={org} set={setOrg} options={orgs.map((value) => ({ value }))} /> : null}
-              {recovery ? <Words words={recovery.words}>If your passkey is gone, they make you the fleet's owner again. They do not replace the words of your sites.</Words> : null}
-              <CheckField label="I have written the words down" value={isWritten} set={setWritten} error={showsErrors && !isWritten ? 'Write the words down first.' : null} />
+              {nameFields('Usually that of your company. It cannot be changed.')}
+              {wordFields("If your passkey is gone, they make you the fleet's owner again. They do not replace the words of your sites.")}
               <button type="submit" class="btn p" disabled={work.isBusy}>Create the fleet</button>
             </>
           )}

@@ -1,20 +1,21 @@
 // A new site at a relay: its name, whether to trust this portal, and recovery words.
 
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useRef, useState } from 'preact/hooks';
 import { token as session } from '../../api/client.ts';
-import { CheckField, Picker, SelectField, TextField } from '../../dialogs/controls.tsx';
+import { CheckField, Picker } from '../../dialogs/controls.tsx';
 import { go } from '../../state/app.ts';
 import { closeJoinLink } from '../../state/joinlink.ts';
 import { browserKey, createPasskey, whyNoPasskey } from '../../state/keys.ts';
-import { readNames } from '../../state/newsite.ts';
+import type { Names } from '../../state/newsite.ts';
 import { door, logIn, loginProblem, logout } from '../../state/session.ts';
 import { acceptInvitation, register, signCharter } from '../../state/trusted/founding.ts';
 import { failure } from '../../state/trusted/orders.ts';
-import { newRecoveryWords, type RecoveryWords } from '../../state/trusted/recovery.ts';
+import type { RecoveryWords } from '../../state/trusted/recovery.ts';
 import { Card } from '../../ui/card.tsx';
 import { Cmd, Copy, PageHead } from '../../ui/parts.tsx';
 import { setupPath } from '../../ui/setuplinks.tsx';
-import { Failure, useWork, Words } from './parts.tsx';
+import { useFounding } from './founding.tsx';
+import { Failure } from './parts.tsx';
 
 const ANSWERS = [
   { value: 'trusted', label: 'Trust this portal', note: 'You create and run the site here, with a passkey.' },
@@ -42,22 +43,15 @@ function Locked({ invitation }: { invitation: string | null }) {
 
 /** `invitation` is the token of an invitation to an org; without one, the session's passkey must belong to one of `orgs`. */
 export function NewTrustedSite({ invitation, orgs = [] }: { invitation: string | null; orgs?: string[] }) {
-  const [typed, setTyped] = useState({ name: '', admin: '', person: '' });
+  const { work, org, check, nameFields, wordFields } = useFounding('site', orgs);
   const [answer, setAnswer] = useState<readonly string[]>([]);
-  const [chosenOrg, setOrg] = useState('');
-  const [recovery, setRecovery] = useState<RecoveryWords | null>(null);
-  const [isWritten, setWritten] = useState(false);
   const [wantsNewKey, setWantsNewKey] = useState(false);
   const [hadPasskey] = useState(browserKey.value?.class === 'passkey');
-  const [showsErrors, setShowsErrors] = useState(false);
-  const [work, made] = [useWork(), useRef<Made>({})];
-  const { names, errors } = readNames(typed);
-  const org = chosenOrg || orgs[0];
+  const made = useRef<Made>({});
   const lacksOrg = invitation === null && (browserKey.value?.class !== 'passkey' || orgs.length === 0);
   const obstacle = whyNoPasskey() ?? (lacksOrg ? "Your key cannot add sites to an org at this relay. Ask an owner of the org, or the relay's operator, for an invitation link." : null);
-  useEffect(() => work.start(() => newRecoveryWords().then(setRecovery)), []);
 
-  const create = async (site: NonNullable<typeof names>, words: RecoveryWords): Promise<void> => {
+  const create = async (site: Names, words: RecoveryWords): Promise<void> => {
     const passkey = browserKey.value?.class === 'passkey' && !wantsNewKey ? browserKey.value : await createPasskey(`${site.admin} at ${location.hostname}`);
     setWantsNewKey(false);
     const joined = invitation === null ? (org ?? '') : await acceptInvitation(invitation, passkey.public);
@@ -75,10 +69,9 @@ export function NewTrustedSite({ invitation, orgs = [] }: { invitation: string |
   };
   const submit = (event: Event): void => {
     event.preventDefault();
-    setShowsErrors(true);
-    if (names && recovery && isWritten && !obstacle && answer[0] === 'trusted') work.start(() => create(names, recovery));
+    const ready = check();
+    if (ready && !obstacle && answer[0] === 'trusted') work.start(() => create(ready.names, ready.recovery));
   };
-  const field = (name: keyof typeof typed) => ({ value: typed[name], set: (value: string) => setTyped((all) => ({ ...all, [name]: value })), error: showsErrors ? errors[name] : null });
   return (
     <>
       <PageHead title="New site" sub="A site is a group of machines, usually in one building" />
@@ -92,17 +85,11 @@ export function NewTrustedSite({ invitation, orgs = [] }: { invitation: string |
           {answer[0] === 'locked' ? <Locked invitation={invitation} /> : null}
           {answer[0] !== 'trusted' ? null : obstacle ? <p class="t-act">{obstacle}</p> : (
             <>
-              <TextField label="Name of the site" {...field('name')} help="Usually that of its building or city. It cannot be changed." />
-              <div class="field-pair">
-                <TextField label="Your user name" {...field('admin')} help="You become the site's owner." />
-                <TextField label="Your full name (optional)" {...field('person')} />
-              </div>
-              {orgs.length > 1 ? <SelectField label="Org" value={org ?? ''} set={setOrg} options={orgs.map((value) => ({ value }))} /> : null}
+              {nameFields('Usually that of its building or city. It cannot be changed.')}
               {hadPasskey && invitation !== null ? (
                 <CheckField label="Make a new passkey" value={wantsNewKey} set={setWantsNewKey} help="Choose this if a locked site of the same org lists the passkey of this browser, which then cannot add sites." />
               ) : null}
-              {recovery ? <Words words={recovery.words}>If your passkey or this relay is gone, they make you the owner again. They also open backups.</Words> : null}
-              <CheckField label="I have written the words down" value={isWritten} set={setWritten} error={showsErrors && !isWritten ? 'Write the words down first.' : null} />
+              {wordFields('If your passkey or this relay is gone, they make you the owner again. They also open backups.')}
               <button type="submit" class="btn p" disabled={work.isBusy}>Create the site</button>
               <p class="faint gap">Your browser asks for your passkey up to four times: to make it, to create the site, to register it, and to log in.</p>
             </>
