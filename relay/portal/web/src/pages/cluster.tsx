@@ -30,7 +30,7 @@ const BUSY = new Set(['preflight', 'initializing', 'upgrading', 'deleting', 'rel
 export const UPKEEP_TABS: [string, string][] = [['addons', 'Add-ons'], ['options', 'Options'], ['upgrade', 'Upgrade'], ['backups', 'Backups']];
 const shown = signal<string | null>(null);
 
-export const isBusy = (c: ClusterView): boolean => BUSY.has(c.state) || c.members.some((m) => m.work && m.work.state !== 'done') || c.stages.some((s) => s.began !== null && s.ended === null && s.word !== 'ready');
+const isBusy = (c: ClusterView): boolean => BUSY.has(c.state) || c.members.some((m) => m.work && m.work.state !== 'done') || c.stages.some((s) => s.began !== null && s.ended === null && s.word !== 'ready');
 
 function Stages({ c }: { c: ClusterView }) {
   const words = ['preflight', 'prepare', 'initialize', 'join', 'ready'];

@@ -7,7 +7,7 @@ import { cells, hostNames, isFinding, move, named, order, portCell, portName, RO
 import { Chip, Status } from '../ui/parts.tsx';
 
 /** What all names have in common is left out, up to a dash. */
-export function shortNames(names: readonly string[]): string[] {
+function shortNames(names: readonly string[]): string[] {
   let shared = names[0] ?? '';
   for (const n of names) while (!n.startsWith(shared)) shared = shared.slice(0, -1);
   const cut = shared.lastIndexOf('-') + 1;

@@ -36,7 +36,7 @@ export function nodeWord(n: NodeView): string {
 }
 
 /** The second line of a row: its role, or why. */
-export function why(n: NodeView): string {
+function why(n: NodeView): string {
   if (lastReached.value !== null) return `last known ${age(now.value - lastReached.value)} ago`;
   const w = n.waiting_on;
   if (w) return `${visible(w.text)} · ${age(now.value - w.since)}`;

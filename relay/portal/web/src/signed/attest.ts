@@ -6,7 +6,7 @@ import { is32 } from './names.ts';
 import { Trust, type TrustView } from './trust.ts';
 
 /** An attestation older than this is stale; a time further ahead is not believed. */
-export const STALE_MS = 90_000;
+const STALE_MS = 90_000;
 
 /** What a reader keeps of an attested state. */
 export interface Seen {

@@ -8,8 +8,8 @@ export type Settings = { pods?: string; services?: string; endpoints?: string[];
 
 export const PODS = '10.244.0.0/16';
 export const SERVICES = '10.96.0.0/16';
-export const PORT = 6443;
-export const ENDPOINTS = 4;
+const PORT = 6443;
+const ENDPOINTS = 4;
 const PODS_BITS = [8, 20] as const;
 const SERVICES_BITS = [12, 24] as const;
 const OVERLAYS = ['10.245.0.0/16', '100.127.0.0/16', '172.31.0.0/16'] as const;

@@ -13,7 +13,7 @@ import { parseEnvelope } from '../signed/envelope.ts';
 import { siteBytes } from '../signed/names.ts';
 
 /** Entries of a page. */
-export const PAGE = 400;
+const PAGE = 400;
 /** Pages that are read at most for one click, and on the way back to the checkpoint. */
 const SEARCHED = 50;
 const [COMMAND, TICK] = ['application/vnd.qb.command.v1', 'application/vnd.qb.tick.v1'];

@@ -43,7 +43,7 @@ export interface SecretInput {
   consent?: string;
 }
 
-export type ChannelText = 'name' | 'type' | 'url' | 'login' | 'tenant' | 'user' | 'secret' | 'trust' | 'to' | 'sender' | 'severity' | 'hours' | 'after' | 'repeat' | 'alive';
+type ChannelText = 'name' | 'type' | 'url' | 'login' | 'tenant' | 'user' | 'secret' | 'trust' | 'to' | 'sender' | 'severity' | 'hours' | 'after' | 'repeat' | 'alive';
 export type ChannelFields = Record<ChannelText, string> & { clusters: readonly string[] };
 type ChannelInput = ({ kind: 'channel' } & SecretInput & Partial<ChannelFields>) | { kind: 'channel-test'; name: string };
 
@@ -56,7 +56,7 @@ type TargetInput = { kind: 'backup-target' } & SecretInput & Partial<TargetField
 export type DrainText = Partial<Record<keyof DrainChoices, string>>;
 type DrainInput = { kind: 'drain-policy' } & DrainText;
 
-export type ScheduleText = 'scope' | 'part' | 'when' | 'date' | 'hours' | 'zone' | 'except' | 'every' | 'lasts' | 'batch';
+type ScheduleText = 'scope' | 'part' | 'when' | 'date' | 'hours' | 'zone' | 'except' | 'every' | 'lasts' | 'batch';
 
 /** `scope` is `nodes`, `all` or `cluster NAME`. `when` is `now`, `date`, `site` or `weekly`. */
 export interface ScheduleFields extends Record<ScheduleText, string>, DrainText {

@@ -47,7 +47,7 @@ function stateOf(d: SiteData) {
 }
 
 /** Verifies the audit chain up to the voters' checkpoint, unless that was done for this checkpoint or is being done. */
-export async function auditOutcomes(d: SiteData): Promise<void> {
+async function auditOutcomes(d: SiteData): Promise<void> {
   const state = stateOf(d);
   const head = d.proof.chainHead.peek();
   if (state.isRunning || (head !== null && head === state.audited.peek().head)) return;

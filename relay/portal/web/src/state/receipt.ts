@@ -8,7 +8,7 @@ import type { SiteData } from './data.ts';
 export type ReceiptCheck = { by: string; index: number | null } | { why: string };
 
 /** Who signed the receipt of an outcome; or why it is nobody's but the relay's word. */
-export async function checkReceipt(d: SiteData, view: IntentView): Promise<ReceiptCheck> {
+async function checkReceipt(d: SiteData, view: IntentView): Promise<ReceiptCheck> {
   const site = d.site.value.peek()?.id;
   if (!view.receipt || !site) return { why: 'the site has not signed a receipt yet' };
   try {

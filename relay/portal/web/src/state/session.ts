@@ -179,7 +179,7 @@ export async function logout(): Promise<void> {
 }
 
 /** The key that signs here: the terminal's under `qb portal`, else this browser's. */
-export const signer = computed<{ key: string; class: KeyClass } | null>(() => {
+const signer = computed<{ key: string; class: KeyClass } | null>(() => {
   if (terminal.value) return terminal.value.signer && { key: terminal.value.signer.key, class: terminal.value.signer.class };
   if (ssoLogin.value) return { key: ssoLogin.value.public, class: 'browser' };
   return browserKey.value ? { key: browserKey.value.public, class: browserKey.value.class } : null;

@@ -27,7 +27,7 @@ const POWER_OFF_MS = 15 * MINUTE;
 /** An order that runs once lives at most 90 days, and one for a date outlives that date by up to four. */
 export const MAX_DAYS_AHEAD = 85;
 
-export const mayRestart = (task: Task): boolean => !['cordon', 'uncordon', 'drain'].includes(task);
+const mayRestart = (task: Task): boolean => !['cordon', 'uncordon', 'drain'].includes(task);
 export const drains = (task: Task): boolean => !['cordon', 'uncordon', 'power-off'].includes(task);
 export const dayName = (day: number): string => WEEKDAYS[day]?.slice(0, 3) ?? '';
 

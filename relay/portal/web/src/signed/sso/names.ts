@@ -1,10 +1,10 @@
 // The names that single sign-on gives to people, groups and machines. The rest of this folder is loaded on demand.
 
-export const PERSON_PREFIX = 'sso-';
+const PERSON_PREFIX = 'sso-';
 /** Grants name a group as the admin with this prefix. */
 export const GROUP_PREFIX = 'group-';
 /** The author of an `sso.keys` that machines signed. */
-export const MACHINES = 'sso-keys';
+const MACHINES = 'sso-keys';
 
 /** The part of a name that identifies a person; undefined for other names. */
 export const personId = (name: string): string | undefined => /^sso-.*-([^-]{10})$/.exec(name)?.[1];

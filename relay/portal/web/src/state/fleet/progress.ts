@@ -7,7 +7,7 @@ import { byName } from '../format.ts';
 import type { SiteSummary } from './summary.ts';
 
 /** Worst first. `unconfirmed`: the site has not signed that it has the order. `unlisted`: its report no longer has it. */
-export const SITE_STATES = ['failed', 'unconfirmed', 'running', 'waiting', 'skipped', 'unlisted', 'done'] as const;
+const SITE_STATES = ['failed', 'unconfirmed', 'running', 'waiting', 'skipped', 'unlisted', 'done'] as const;
 export type SiteState = (typeof SITE_STATES)[number];
 /** `partly known`: it has ended where the reader can tell, but it has further sites. */
 export type OrderState = 'withdrawn' | 'expired' | 'paused' | 'halted' | 'running' | 'failed' | 'partly known' | 'done' | 'ended';

@@ -24,7 +24,7 @@ interface Pending extends Attempt, LoginKey {
  * Each org has a redirect URI of its own. With a shared one, an org's provider could send a person on to another org's, and
  * would then be handed the code (RFC 9700, mix-up attacks).
  */
-export const redirectPath = (org: string | null): string => (org === null ? '/sso' : `/sso/${encodeURIComponent(org)}`);
+const redirectPath = (org: string | null): string => (org === null ? '/sso' : `/sso/${encodeURIComponent(org)}`);
 
 const refuse = (sentence: string): never => {
   throw new Refusal(sentence, 'sso_flow');
