@@ -1,7 +1,7 @@
 //! `qb fleet bundle`: bundles that are uploaded once to the relay, from which the sites of a fleet download them.
 
 use std::fs::File;
-use std::io::{self, Cursor, Read, Seek, SeekFrom};
+use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
@@ -199,30 +199,7 @@ pub async fn upload(fleet: &FleetSession<'_>, path: &Path) -> Result<FleetBundle
     let bundle = FleetBundle::of_head(&push::beginning(path)?)?;
     // The relay cannot verify it, and would serve a damaged file to every site.
     tree::verify_file(path, &[bundle.publisher], &fleet.ctx.out)?;
-    let file = File::open(path).map_err(|e| CliError::file("read", path, &e))?;
-    send(fleet, bundle, file).await
-}
-
-/// As [`upload`], for a bundle that was built in memory.
-///
-/// # Errors
-/// As for [`upload`].
-pub async fn upload_bytes(fleet: &FleetSession<'_>, file: Vec<u8>) -> Result<FleetBundle, CliError> {
-    send(fleet, FleetBundle::of_head(&file)?, Cursor::new(file)).await
-}
-
-fn read_piece(file: &mut (impl Read + Seek), offset: u64) -> io::Result<Vec<u8>> {
-    let mut piece = Vec::new();
-    file.seek(SeekFrom::Start(offset))?;
-    file.take(PIECE_BYTES).read_to_end(&mut piece)?;
-    Ok(piece)
-}
-
-async fn send(
-    fleet: &FleetSession<'_>,
-    bundle: FleetBundle,
-    mut file: impl Read + Seek,
-) -> Result<FleetBundle, CliError> {
+    let mut file = File::open(path).map_err(|e| CliError::file("read", path, &e))?;
     if fleet.ctx.globals.plan.is_some() {
         return Ok(bundle);
     }
@@ -274,6 +251,13 @@ async fn send(
         fleet.ctx.out.hint(&format!("Uploaded {} for a bundle of {}.", bytes(sent), bytes(size)));
     }
     Ok(bundle)
+}
+
+fn read_piece(file: &mut File, offset: u64) -> io::Result<Vec<u8>> {
+    let mut piece = Vec::new();
+    file.seek(SeekFrom::Start(offset))?;
+    file.take(PIECE_BYTES).read_to_end(&mut piece)?;
+    Ok(piece)
 }
 
 /// Deletes the bundles of applications that nothing needs any more, after the relay has refused the `new` one. Returns
