@@ -5,8 +5,7 @@ use qb_model::care::HealingPolicy;
 use qb_portal::view::HealingView;
 
 use crate::args::values;
-use crate::cmd::fleet::scope::one_site_only;
-use crate::cmd::work::{Source, Work};
+use crate::cmd::work::{Source, Work, one_site_only};
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::follow::watch::{Listing, print_or_watch};

@@ -250,7 +250,7 @@ impl Command {
             Self::Alert(verb) => verb.request(),
             Self::Backup(verb) => verb.request(),
             Self::Heal(verb) => verb.request(),
-            _ => Err(fleet::scope::one_site_only()),
+            _ => Err(work::one_site_only()),
         }
     }
 

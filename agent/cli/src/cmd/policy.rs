@@ -15,9 +15,8 @@ use crate::error::CliError;
 use crate::proof::audit;
 use crate::text::{clean, names, span, typed_command};
 
-use super::fleet::scope::one_site_only;
 use super::node::find::find_member;
-use super::work::{Source, Work};
+use super::work::{Source, Work, one_site_only};
 use super::{checked, planning, setting};
 
 /// The verbs of `qb policy`.

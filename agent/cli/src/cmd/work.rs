@@ -50,6 +50,12 @@ impl From<Action> for Work {
     }
 }
 
+/// The error for a command that takes no selector.
+pub(super) fn one_site_only() -> CliError {
+    CliError::usage("This command takes neither --sites nor --all-sites.")
+        .remedy("for one site, give --site NAME")
+}
+
 /// Where the software of a request comes from.
 #[derive(Default)]
 pub(super) struct Source {

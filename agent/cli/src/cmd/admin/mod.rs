@@ -11,8 +11,7 @@ use qb_model::Name;
 
 use crate::args::values;
 use crate::change::confirm::Confirm;
-use crate::cmd::fleet::scope::one_site_only;
-use crate::cmd::work::Work;
+use crate::cmd::work::{Work, one_site_only};
 use crate::context::Ctx;
 use crate::error::CliError;
 use crate::sentence;

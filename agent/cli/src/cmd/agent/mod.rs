@@ -6,8 +6,7 @@ pub mod upgrade;
 
 use qb_orders::Request;
 
-use crate::cmd::fleet::scope::one_site_only;
-use crate::cmd::work::{self, Work};
+use crate::cmd::work::{self, Work, one_site_only};
 use crate::context::Ctx;
 use crate::error::CliError;
 use crate::follow::watch::print_or_watch;

@@ -15,8 +15,7 @@ use qb_orders::Request;
 
 use crate::args::values;
 use crate::change::Change;
-use crate::cmd::fleet::scope::one_site_only;
-use crate::cmd::work::{self, Work};
+use crate::cmd::work::{self, Work, one_site_only};
 use crate::context::Ctx;
 use crate::error::CliError;
 use crate::text::{now, typed_command};

@@ -18,8 +18,7 @@ use std::path::PathBuf;
 use qb_model::Name;
 use qb_model::action::Action;
 
-use crate::cmd::fleet::scope::one_site_only;
-use crate::cmd::work::{self, Work};
+use crate::cmd::work::{self, Work, one_site_only};
 use crate::context::Ctx;
 use crate::error::CliError;
 

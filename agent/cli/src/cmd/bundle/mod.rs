@@ -32,8 +32,7 @@ use qb_model::action::Action;
 use qb_model::{Digest, Name, PublicKey};
 
 use crate::args::values::{self, Oldest};
-use crate::cmd::fleet::scope::one_site_only;
-use crate::cmd::work::{self, Work};
+use crate::cmd::work::{self, Work, one_site_only};
 use crate::context::Ctx;
 use crate::error::CliError;
 

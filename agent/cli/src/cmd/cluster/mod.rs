@@ -35,8 +35,7 @@ use crate::args::drain::DrainArgs;
 use crate::args::filter::FilterArgs;
 use crate::cmd::backup::volumes::{MoveArgs, detach_and_move};
 use crate::cmd::checked;
-use crate::cmd::fleet::scope::one_site_only;
-use crate::cmd::work::{Source, Work};
+use crate::cmd::work::{Source, Work, one_site_only};
 use crate::context::Ctx;
 use crate::error::CliError;
 

@@ -9,6 +9,7 @@ use crate::args::rollout::RolloutArgs;
 use crate::args::{Format, Output};
 use crate::cmd::bundle::BundleCommand;
 use crate::cmd::site::SiteCommand;
+use crate::cmd::work::one_site_only;
 use crate::cmd::{Cli, Command, all_sites};
 use crate::context::Ctx;
 use crate::error::CliError;
@@ -27,12 +28,6 @@ pub(in crate::cmd) fn handles_selector(command: &Command) -> bool {
                     | FleetCommand::Admin(AdminCommand::Add { .. } | AdminCommand::Role { .. })
             )
     )
-}
-
-/// The error for a command that takes no selector.
-pub(in crate::cmd) fn one_site_only() -> CliError {
-    CliError::usage("This command takes neither --sites nor --all-sites.")
-        .remedy("for one site, give --site NAME")
 }
 
 fn has_table(command: &Command) -> bool {

@@ -24,8 +24,7 @@ use qb_orders::Request;
 
 use crate::args::drain::{DrainArgs, DrainPolicyArgs};
 use crate::args::filter::FilterArgs;
-use crate::cmd::fleet::scope::one_site_only;
-use crate::cmd::work::{Source, Work};
+use crate::cmd::work::{Source, Work, one_site_only};
 use crate::context::Ctx;
 use crate::error::CliError;
 

@@ -12,8 +12,7 @@ use qb_model::charter::Recovery;
 use qb_model::{Name, PublicKey};
 
 use crate::args::values;
-use crate::cmd::fleet::scope::one_site_only;
-use crate::cmd::work::{Source, Work};
+use crate::cmd::work::{Source, Work, one_site_only};
 use crate::context::Ctx;
 use crate::error::CliError;
 use crate::proof::audit;

@@ -12,7 +12,7 @@ use qb_model::action::Action;
 use qb_model::{Name, PublicKey};
 
 use crate::args::values;
-use crate::cmd::fleet::scope::one_site_only;
+use crate::cmd::work::one_site_only;
 use crate::context::Ctx;
 use crate::door::RelayUrl;
 use crate::error::CliError;

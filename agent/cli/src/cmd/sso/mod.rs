@@ -13,8 +13,7 @@ use qb_model::trust::{Sso, TrustState};
 
 use crate::change::Change;
 use crate::change::confirm::Confirm;
-use crate::cmd::fleet::scope::one_site_only;
-use crate::cmd::work::Work;
+use crate::cmd::work::{Work, one_site_only};
 use crate::context::Ctx;
 use crate::context::session::Session;
 use crate::error::CliError;

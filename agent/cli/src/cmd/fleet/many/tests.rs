@@ -15,8 +15,9 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::cmd::cluster::addon::application::{manifests, small_manifest};
-use crate::cmd::fleet::scope::{handles_selector, one_site_only};
+use crate::cmd::fleet::scope::handles_selector;
 use crate::cmd::help;
+use crate::cmd::work::one_site_only;
 use crate::local::keyfile::KeyFile;
 use crate::openssh::SshKey;
 
