@@ -35,6 +35,7 @@ pub mod preflight;
 pub mod recovery;
 pub mod relay;
 pub mod release;
+mod scope;
 mod secret;
 pub mod serve;
 mod session;
@@ -284,7 +285,7 @@ impl Command {
 /// The command failed; the error contains the exit code.
 pub async fn run(cli: Cli, env: &dyn Fn(&str) -> Option<String>) -> Result<Exit, CliError> {
     flags::check(&cli)?;
-    fleet::scope::check(&cli, env)?;
+    scope::check(&cli, env)?;
     if let Some(Command::Completion(args)) = &cli.command {
         completion::script(&Out::new(&cli.globals, env), args)?;
         return Ok(Exit::Done);
@@ -309,7 +310,7 @@ pub async fn run(cli: Cli, env: &dyn Fn(&str) -> Option<String>) -> Result<Exit,
         Ok(ctx) => ctx,
         Err(error) => return doctor::without_config(&cli, &error),
     };
-    Box::pin(fleet::scope::choose_site(&mut ctx, cli.command.as_ref())).await?;
+    Box::pin(scope::choose_site(&mut ctx, cli.command.as_ref())).await?;
     let Some(command) = cli.command else { return overview::overview(&ctx).await };
     execute(&ctx, command).await
 }
@@ -317,7 +318,7 @@ pub async fn run(cli: Cli, env: &dyn Fn(&str) -> Option<String>) -> Result<Exit,
 /// Runs a command whose flags are checked, at the site or sites that the context selects.
 pub(crate) async fn execute(ctx: &Ctx, command: Command) -> Result<Exit, CliError> {
     // Ctrl-C ends the process at any time. Only commands that follow a change catch it, to say what continues.
-    match ctx.globals.selector().filter(|_| !fleet::scope::handles_selector(&command)) {
+    match ctx.globals.selector().filter(|_| !scope::handles_selector(&command)) {
         Some(_) if all_sites::lists(&command) => Box::pin(all_sites::run(ctx, command)).await,
         Some(selector) => Box::pin(fleet::many::run(ctx, selector, &command)).await.map(|()| Exit::Done),
         None => dispatch(ctx, command).await.map_err(|error| ctx.out.error_with_site(error)),

@@ -2,7 +2,6 @@
 //!
 //! | file | content |
 //! |---|---|
-//! | `scope` | which site or sites a command line means |
 //! | `many` | turns a changing command with `--sites` into the steps of an order |
 //! | `addon_secrets` | seals the Secrets of an add-on for each site |
 //! | `sign` | the path of every change of a fleet: sites, plan, confirmation |
@@ -17,10 +16,10 @@
 
 mod accounts;
 pub(super) mod addon_secrets;
-mod admin;
+pub(super) mod admin;
 mod approve;
 mod audit;
-mod channel;
+pub(super) mod channel;
 mod destructive;
 mod follow;
 mod join;
@@ -29,12 +28,11 @@ mod listing;
 mod lock;
 pub(super) mod many;
 mod membership;
-mod order;
+pub(super) mod order;
 mod recovery;
 mod relocate;
 mod repair;
 mod retry;
-pub(super) mod scope;
 mod setup;
 pub(super) mod sign;
 pub mod status;

@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::cmd::cluster::addon::application::{manifests, small_manifest};
-use crate::cmd::fleet::scope::handles_selector;
 use crate::cmd::help;
+use crate::cmd::scope::handles_selector;
 use crate::cmd::work::one_site_only;
 use crate::local::keyfile::KeyFile;
 use crate::openssh::SshKey;

@@ -1,21 +1,21 @@
 //! Which site or sites a command line means. A flag that would be ignored is refused, since the command would then act
 //! on other sites than the user thinks.
 
-use super::FleetCommand;
-use super::admin::AdminCommand;
-use super::channel::ChannelCommand;
-use super::order::OrderCommand;
+use super::bundle::BundleCommand;
+use super::fleet::FleetCommand;
+use super::fleet::admin::AdminCommand;
+use super::fleet::channel::ChannelCommand;
+use super::fleet::order::OrderCommand;
+use super::site::SiteCommand;
+use super::work::one_site_only;
+use super::{Cli, Command, all_sites};
 use crate::args::rollout::RolloutArgs;
 use crate::args::{Format, Output};
-use crate::cmd::bundle::BundleCommand;
-use crate::cmd::site::SiteCommand;
-use crate::cmd::work::one_site_only;
-use crate::cmd::{Cli, Command, all_sites};
 use crate::context::Ctx;
 use crate::error::CliError;
 
 /// Whether the command reads `--sites` and `--all-sites` itself.
-pub(in crate::cmd) fn handles_selector(command: &Command) -> bool {
+pub(super) fn handles_selector(command: &Command) -> bool {
     matches!(
         command,
         Command::Apply { .. }
@@ -46,7 +46,7 @@ fn has_table(command: &Command) -> bool {
 }
 
 /// Refuses flags for fleets that the command does not take, or that contradict each other.
-pub(in crate::cmd) fn check(cli: &Cli, env: &dyn Fn(&str) -> Option<String>) -> Result<(), CliError> {
+pub(super) fn check(cli: &Cli, env: &dyn Fn(&str) -> Option<String>) -> Result<(), CliError> {
     let (globals, command) = (&cli.globals, cli.command.as_ref());
     // Variables are defaults for a whole shell, which a selector overrides.
     let is_typed = |value: Option<String>, variable: &str| value.is_some() && value != env(variable);
@@ -105,7 +105,7 @@ pub(in crate::cmd) fn check(cli: &Cli, env: &dyn Fn(&str) -> Option<String>) -> 
 }
 
 /// Finds the site that `--site` or `qb site use` names, also among those of the current fleet.
-pub(in crate::cmd) async fn choose_site(ctx: &mut Ctx, command: Option<&Command>) -> Result<(), CliError> {
+pub(super) async fn choose_site(ctx: &mut Ctx, command: Option<&Command>) -> Result<(), CliError> {
     match command {
         _ if ctx.globals.selector().is_some() => {}
         Some(Command::Site(SiteCommand::Use(args))) => {
