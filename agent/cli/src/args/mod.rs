@@ -2,6 +2,7 @@
 
 pub mod drain;
 pub mod filter;
+pub mod mirror;
 pub mod rollout;
 pub mod typed;
 pub mod values;

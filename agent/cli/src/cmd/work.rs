@@ -10,12 +10,12 @@ use qb_model::action::Action;
 use qb_model::{Name, SiteId};
 use qb_orders::{Request, Site};
 
-use super::bundle::MirrorArgs;
 use super::cluster::addon::application::Input;
 use super::cluster::addon::own::OwnManifest;
 use super::cluster::registry::wanted::Part;
 use super::secret::WithSecret;
 use super::{agent, alert, backup, bundle, cluster, node, planning, policy, sso};
+use crate::args::mirror::MirrorArgs;
 use crate::change::Change;
 use crate::context::Ctx;
 use crate::context::session::Session;

@@ -13,6 +13,7 @@ use qb_model::{Digest, Name, Version};
 use qb_portal::view::BundleView;
 use qb_release::{Parts, Tree};
 
+use crate::args::mirror::MirrorArgs;
 use crate::args::values::ReleaseVersion;
 use crate::change::confirm::Confirm;
 use crate::context::session::Session;
@@ -28,7 +29,7 @@ use super::build::{BuildArgs, publisher, signing_key};
 use super::choose::accept;
 use super::fleet::{FleetBundle, upload};
 use super::merge::{self, Half};
-use super::{MirrorArgs, offer, push, release, report_written, tree};
+use super::{offer, push, release, report_written, tree};
 
 /// The folder of add-ons in a catalogue.
 pub(super) const FOLDER: &str = "addons";

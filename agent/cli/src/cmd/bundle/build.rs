@@ -10,6 +10,7 @@ use qb_model::basics::driver::capabilities;
 use qb_model::dsse::SecretKey;
 use qb_model::{Digest, Name, Version};
 
+use crate::args::mirror::MirrorArgs;
 use crate::args::values::{self, ReleaseVersion};
 use crate::context::{Ctx, CurrentSite, Key};
 use crate::error::{CliError, sentence};
@@ -17,7 +18,7 @@ use crate::local::files;
 use crate::local::keyfile::Kind;
 use crate::text::now;
 
-use super::{MirrorArgs, download, on_site, release, report_written, storage, tree};
+use super::{download, on_site, release, report_written, storage, tree};
 
 /// The oldest agent that can upgrade itself.
 const OLDEST_AGENT: &str = "0.1.0";

@@ -9,6 +9,7 @@ use qb_model::{Digest, Version};
 use qb_orders::request::CreateCluster;
 use qb_portal::view::{BundleView, NodeView};
 
+use crate::args::mirror::MirrorArgs;
 use crate::args::values::ReleaseVersion;
 use crate::change::confirm::Confirm;
 use crate::context::Key;
@@ -20,7 +21,7 @@ use crate::proof::audit;
 use super::build::{BuildArgs, publisher};
 use super::choose::{accept, runs_kubernetes};
 use super::merge::{self, Half};
-use super::{MirrorArgs, on_site, push, release, tree};
+use super::{on_site, push, release, tree};
 
 /// The architectures of the machines that can run Kubernetes, as publishers name them, the most frequent first.
 pub(super) fn architectures(nodes: &[NodeView]) -> Vec<&'static str> {

@@ -9,6 +9,7 @@ use qb_fetch::{Change, Event, FetchError, Fetched, Fetcher, Mirrors, Options, Si
 use qb_model::Version;
 use qb_release::{Origin, Parts, copy};
 
+use crate::args::mirror::MirrorArgs;
 use crate::args::values::ReleaseVersion;
 use crate::context::Ctx;
 use crate::error::{CliError, sentence};
@@ -17,7 +18,6 @@ use crate::out::Out;
 use crate::out::byte_bar::ByteBar;
 use crate::text::bytes;
 
-use super::MirrorArgs;
 use super::build::BuildArgs;
 
 /// Largest file of a catalogue, in bytes.

@@ -10,9 +10,10 @@ use qb_orders::request::{CreateCluster, SetAddon};
 use qb_orders::{Bundle, Catalogue, Request, Site, Software};
 use qb_portal::view::BundleView;
 
+use crate::args::mirror::MirrorArgs;
 use crate::args::values::{self, ReleaseVersion};
 use crate::change::Change;
-use crate::cmd::bundle::{MirrorArgs, choose};
+use crate::cmd::bundle::choose;
 use crate::cmd::planning;
 use crate::cmd::work::Source;
 use crate::context::session::Session;

@@ -9,11 +9,12 @@ use qb_orders::{Bundle, Request, Software};
 use qb_portal::view::{BundleView, ClusterView};
 
 use crate::args::drain::DrainArgs;
+use crate::args::mirror::MirrorArgs;
 use crate::args::values::{self, ReleaseVersion};
 use crate::change::Change;
 use crate::cmd::bundle::addon::catalogue;
 use crate::cmd::bundle::signed::{self, Wanted};
-use crate::cmd::bundle::{MirrorArgs, find, push, release};
+use crate::cmd::bundle::{find, push, release};
 use crate::cmd::planning;
 use crate::cmd::work::Source;
 use crate::context::session::Session;

@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use qb_fetch::{Fetcher, Mirrors};
 use qb_release::BuildError;
 
+use crate::args::mirror::MirrorArgs;
 use crate::args::values::{self, ReleaseVersion};
-use crate::cmd::bundle::{MirrorArgs, release};
+use crate::cmd::bundle::release;
 use crate::error::CliError;
 use crate::local::catalogue;
 use crate::local::config::Paths;

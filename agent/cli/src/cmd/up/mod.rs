@@ -32,8 +32,8 @@ use qb_model::Name;
 use qb_model::basics::driver::KUBEADM;
 use serde_json::json;
 
+use crate::args::mirror::MirrorArgs;
 use crate::args::values::{self, ReleaseVersion};
-use crate::cmd::bundle::MirrorArgs;
 use crate::cmd::bundle::choose::newest_match;
 use crate::context::Ctx;
 use crate::door::Door;

@@ -17,9 +17,9 @@ use qb_model::{Name, validate};
 use qb_portal::view::{AddonState, AddonView};
 
 use crate::args::Format;
+use crate::args::mirror::MirrorArgs;
 use crate::change::Change;
 use crate::change::confirm::Confirm;
-use crate::cmd::bundle::MirrorArgs;
 use crate::cmd::bundle::addon::catalogue as sets;
 use crate::cmd::checked;
 use crate::context::session::Session;

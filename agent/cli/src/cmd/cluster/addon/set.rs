@@ -13,8 +13,8 @@ use qb_orders::{Site, Software};
 use qb_portal::view::{AddonView, BundleView, ClusterView};
 
 use super::application::ApplicationArgs;
+use crate::args::mirror::MirrorArgs;
 use crate::args::values;
-use crate::cmd::bundle::MirrorArgs;
 use crate::cmd::bundle::addon::{Known, catalogue, unknown};
 use crate::cmd::bundle::find::find_bundle;
 use crate::cmd::bundle::signed::{self, Wanted};

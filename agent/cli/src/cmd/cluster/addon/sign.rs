@@ -10,8 +10,8 @@ use qb_portal::view::{AddonState, AddonView};
 
 use super::set::{Prepared, Target, signed_addon, values_of};
 use crate::args::PlanMode;
+use crate::args::mirror::MirrorArgs;
 use crate::change::Change;
-use crate::cmd::bundle::MirrorArgs;
 use crate::cmd::bundle::addon::Known;
 use crate::cmd::setting;
 use crate::context::session::Session;

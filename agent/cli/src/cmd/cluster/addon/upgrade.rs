@@ -4,7 +4,7 @@ use qb_model::Name;
 use qb_orders::{Request, Software};
 
 use super::set;
-use crate::cmd::bundle::MirrorArgs;
+use crate::args::mirror::MirrorArgs;
 use crate::cmd::bundle::addon::catalogue;
 use crate::cmd::planning;
 use crate::context::session::Session;

@@ -16,7 +16,7 @@ use super::capabilities;
 use super::markers::{self, Calls};
 use super::programs::{self, OUTPUT_BYTES, Output};
 use super::values::Values;
-use crate::cmd::bundle::MirrorArgs;
+use crate::args::mirror::MirrorArgs;
 use crate::context::Ctx;
 use crate::error::CliError;
 use crate::local::{files, system};

@@ -13,7 +13,7 @@ use super::args::ApplicationArgs;
 use super::chart::Chart;
 use super::kinds::minor;
 use super::manifests::{self, Manifest};
-use crate::cmd::bundle::MirrorArgs;
+use crate::args::mirror::MirrorArgs;
 use crate::cmd::cluster::addon::set::AddonSetArgs;
 use crate::cmd::cluster_secret;
 use crate::context::Ctx;
