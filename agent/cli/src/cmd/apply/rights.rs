@@ -4,7 +4,7 @@ use qb_model::action::Action;
 use qb_orders::{Missing, Site, Software};
 
 use super::difference::Step;
-use crate::cmd::bundle::build::publisher;
+use crate::cmd::bundle::keys::publisher;
 use crate::cmd::bundle::signed::{self, Wanted};
 use crate::cmd::cluster::registry::wanted::Part;
 use crate::cmd::work::Work;

@@ -15,24 +15,20 @@ use qb_release::{Parts, Tree};
 
 use crate::args::mirror::MirrorArgs;
 use crate::args::values::ReleaseVersion;
-use crate::change::confirm::Confirm;
 use crate::context::session::Session;
 use crate::context::{Ctx, Key};
 use crate::error::{CliError, sentence};
 use crate::fleet::FleetSession;
 use crate::local::files;
-use crate::local::keyfile::Kind;
-use crate::proof::audit;
 use crate::text::clean;
 
-use super::build::{BuildArgs, publisher, signing_key};
-use super::choose::accept;
+use super::build_args::BuildArgs;
 use super::fleet::{FleetBundle, upload};
+use super::keys::{accepted_publisher, signing_key};
 use super::merge::{self, Half};
-use super::{offer, push, release, report_written, tree};
-
-/// The folder of add-ons in a catalogue.
-pub(super) const FOLDER: &str = "addons";
+use super::release::ADDONS;
+use super::written::report_written;
+use super::{offer, push, release, tree};
 
 /// A set with its name and the text of its file.
 #[derive(Debug, Clone)]
@@ -56,8 +52,8 @@ pub fn catalogue(folder: Option<&Path>) -> Result<BTreeMap<Name, Known>, CliErro
     }
     // A catalogue may have releases only.
     if let Some(own) = folder
-        .filter(|folder| !folder.is_dir() || folder.join(FOLDER).exists())
-        .map(|folder| folder.join(FOLDER))
+        .filter(|folder| !folder.is_dir() || folder.join(ADDONS).exists())
+        .map(|folder| folder.join(ADDONS))
     {
         let listed = std::fs::read_dir(&own).and_then(|all| all.map(|entry| Ok(entry?.path())).collect());
         let paths: Vec<PathBuf> = listed.map_err(|e| CliError::file("read", &own, &e))?;
@@ -70,7 +66,7 @@ pub fn catalogue(folder: Option<&Path>) -> Result<BTreeMap<Name, Known>, CliErro
     }
     let read = |(name, text): (String, String)| {
         let wrong = |why: String| {
-            CliError::usage(format!("{FOLDER}/{}.toml: {}.", clean(&name), clean(&why)))
+            CliError::usage(format!("{ADDONS}/{}.toml: {}.", clean(&name), clean(&why)))
                 .remedy("correct the file")
         };
         let (name, set): (Name, _) =
@@ -303,16 +299,6 @@ impl Known {
 async fn architectures(session: &Session<'_>) -> Result<Vec<&'static str>, CliError> {
     let arches = offer::architectures(&session.api.nodes().await?);
     Ok(if arches.is_empty() { vec![release::architecture(None)?] } else { arches })
-}
-
-/// This computer's publisher key. If the site does not accept it yet, an owner is asked to.
-pub(super) async fn accepted_publisher(session: &mut Session<'_>) -> Result<Key, CliError> {
-    let own = publisher(&session.site)?;
-    let key = session.ctx.open_key(&own, Kind::Publisher, &session.site.name)?;
-    if !audit::trust_state(session).await?.publishers().contains_key(&key.public) {
-        accept(session, &own, key.public, Confirm::YesNo).await?;
-    }
-    Ok(key)
 }
 
 pub(super) fn cache(ctx: &Ctx) -> PathBuf {

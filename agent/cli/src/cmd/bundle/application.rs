@@ -11,8 +11,9 @@ use qb_drivers::bundle::{
 use qb_model::{Digest, Name, Version};
 use qb_release::{Parts, Tree};
 
-use super::addon::{accepted_publisher, cache};
+use super::addon::cache;
 use super::fleet::{FleetBundle, upload};
+use super::keys::accepted_publisher;
 use super::merge::{self, Half};
 use super::{offer, push, release, tree};
 use crate::args::mirror::MirrorArgs;

@@ -1,8 +1,7 @@
 //! `qb bundle build`: builds bundles on this computer and signs them with a publisher key.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use clap::builder::ArgPredicate;
 use qb_drivers::agent::{AGENT, PROGRAM_BYTES, PROGRAMS, Programs, build_agent_bundle};
 use qb_drivers::build_rehearsal_bundle;
 use qb_drivers::bundle::{Unsigned, manifest_digest};
@@ -10,141 +9,21 @@ use qb_model::basics::driver::capabilities;
 use qb_model::dsse::SecretKey;
 use qb_model::{Digest, Name, Version};
 
-use crate::args::mirror::MirrorArgs;
-use crate::args::values::{self, ReleaseVersion};
-use crate::context::{Ctx, CurrentSite, Key};
+use crate::args::values::ReleaseVersion;
+use crate::context::Ctx;
 use crate::error::{CliError, sentence};
 use crate::local::files;
-use crate::local::keyfile::Kind;
 use crate::text::now;
 
-use super::{download, on_site, release, report_written, storage, tree};
+use super::build_args::BuildArgs;
+use super::keys::signing_key;
+use super::written::report_written;
+use super::{download, on_site, release, storage, tree};
 
 /// The oldest agent that can upgrade itself.
 const OLDEST_AGENT: &str = "0.1.0";
 /// The version that a rehearsal pretends to run, unless another one is asked for.
 pub(super) const REHEARSAL_VERSION: &str = "1.36.2";
-
-/// `qb bundle build`.
-#[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:
-  qb bundle build --version 1.36 -o k8s-1.36.qbb
-  qb bundle build --version 1.35 --mirror proxy.example.com
-  qb bundle build --driver agent --version 0.2.0 --from target/release")]
-pub struct BuildArgs {
-    /// The driver: kubeadm for Kubernetes, agent or rehearsal; default: kubeadm if you give a version
-    #[arg(
-        long,
-        default_value = "rehearsal",
-        value_name = "DRIVER",
-        default_value_if("version", ArgPredicate::IsPresent, "kubeadm")
-    )]
-    pub driver: Name,
-    /// Build this add-on of `qb cluster addon catalogue` instead of Kubernetes; --version is then the add-on's
-    #[arg(long, value_name = "NAME", requires = "version", conflicts_with_all = ["driver", "files", "images", "manifests", "on_site"])]
-    pub addon: Option<Name>,
-    /// The version of Kubernetes, such as 1.35 for its newest patch or 1.35.8; for driver agent: of its programs
-    #[arg(long, value_name = "VERSION", value_parser = values::release_version)]
-    pub version: Option<ReleaseVersion>,
-    /// Use the files of this folder: bin/, cni/, images/ and manifests/; for driver agent: qb-agent and qb-exec
-    #[arg(
-        long,
-        value_name = "DIR",
-        requires = "version",
-        group = "files",
-        required_if_eq("driver", "agent")
-    )]
-    pub from: Option<PathBuf>,
-    /// Download what this TOML file lists, with addresses and SHA-256 digests, for driver kubeadm
-    #[arg(long, value_name = "FILE", requires = "version", group = "files")]
-    pub sources: Option<PathBuf>,
-    /// Accept --from or --sources without all images that kubeadm names; nodes must then pull those from a registry
-    #[arg(long, requires = "files")]
-    pub allow_missing_images: bool,
-    /// Where to store downloads [default: cache/bundles beside the configuration]
-    #[arg(long, value_name = "DIR", requires = "version")]
-    pub cache: Option<PathBuf>,
-    /// The machines' architecture, amd64 or arm64 [default: that of this computer]
-    #[arg(long, value_name = "ARCH", requires = "version", conflicts_with = "files")]
-    pub arch: Option<String>,
-    /// A folder with a catalogue of your own: releases.toml, files.toml and digests.toml [default: that of qb]
-    #[arg(long, value_name = "DIR", requires = "version", conflicts_with = "files")]
-    pub catalogue: Option<PathBuf>,
-    /// Download everything through this mirror: a host, or an address with a path [default: that of QB_MIRROR]
-    #[arg(long, value_name = "HOST", requires = "version", conflicts_with_all = ["files", "mirrors"])]
-    pub mirror: Option<String>,
-    /// A TOML file that maps hosts to their mirrors: "registry.k8s.io" = "https://..."
-    #[arg(long, value_name = "FILE", requires = "version", conflicts_with = "files")]
-    pub mirrors: Option<PathBuf>,
-    /// A file with further CA certificates to trust for downloads; can be repeated
-    #[arg(long = "cacert", value_name = "FILE", requires = "version", conflicts_with = "files")]
-    pub roots: Vec<PathBuf>,
-    /// Accept downloaded images that have neither a pinned digest nor a signature that qb can verify
-    #[arg(long, requires = "version", conflicts_with = "files")]
-    pub allow_unverified_images: bool,
-    /// Build a minor version of Kubernetes that is newer than any that qb was tested with
-    #[arg(long, requires = "version")]
-    pub allow_untested: bool,
-    /// Add an image, such as ghcr.io/acme/app:1.2@sha256:DIGEST; can be repeated
-    #[arg(long = "image", value_name = "IMAGE", requires = "version", conflicts_with = "files")]
-    pub images: Vec<String>,
-    /// Add a manifest that is applied to new clusters; can be repeated
-    #[arg(long = "manifest", value_name = "FILE", requires = "version", conflicts_with = "files")]
-    pub manifests: Vec<PathBuf>,
-    /// Include the add-on local-path, so that `qb up --bundle` gives its cluster storage without the internet
-    #[arg(long, requires = "version", conflicts_with_all = ["files", "addon", "on_site"])]
-    pub with_storage: bool,
-    /// Have a node of the site download the release, if your own connection is slow; the site then has the bundle, and no
-    /// file is written here
-    #[arg(long, requires = "version", conflicts_with_all = ["files", "cache", "catalogue", "mirror", "mirrors", "roots", "images", "manifests"])]
-    pub on_site: bool,
-    /// The publisher key to sign with, by its name in `qb key list` [default: publisher_key of the site]
-    #[arg(long, value_name = "NAME")]
-    pub publisher: Option<Name>,
-    /// The oldest agent that can be upgraded with this bundle, for driver agent
-    #[arg(long, value_name = "VERSION", requires = "from")]
-    pub min_agent: Option<Version>,
-}
-
-impl BuildArgs {
-    /// Where it downloads from.
-    pub fn sources(&self) -> MirrorArgs {
-        MirrorArgs {
-            mirror: self.mirror.clone(),
-            mirrors: self.mirrors.clone(),
-            roots: self.roots.clone(),
-            catalogue: self.catalogue.clone(),
-            allow_unverified_images: self.allow_unverified_images,
-            allow_untested: self.allow_untested,
-        }
-    }
-
-    /// Downloads a release of Kubernetes as the catalogue has it, for machines of an architecture such as `amd64`.
-    pub fn release(driver: Name, version: Version, arch: String, from: MirrorArgs) -> Self {
-        Self {
-            driver,
-            addon: None,
-            version: Some(ReleaseVersion::Exact(version)),
-            arch: Some(arch),
-            from: None,
-            sources: None,
-            allow_missing_images: false,
-            cache: None,
-            catalogue: from.catalogue,
-            mirror: from.mirror,
-            mirrors: from.mirrors,
-            roots: from.roots,
-            allow_unverified_images: from.allow_unverified_images,
-            allow_untested: from.allow_untested,
-            images: Vec::new(),
-            manifests: Vec::new(),
-            with_storage: false,
-            on_site: false,
-            publisher: None,
-            min_agent: None,
-        }
-    }
-}
 
 pub(super) async fn run(ctx: &Ctx, args: BuildArgs) -> Result<(), CliError> {
     if let Some(addon) = &args.addon {
@@ -185,29 +64,6 @@ pub(super) async fn run(ctx: &Ctx, args: BuildArgs) -> Result<(), CliError> {
             })
         }
     }
-}
-
-/// The publisher key of this name, else the current site's, else the current fleet's. A named one needs no site: a bundle
-/// for `qb up` is built before there is one.
-pub(super) fn signing_key(ctx: &Ctx, named: Option<&Name>) -> Result<Key, CliError> {
-    let has_site = ctx.globals.site.is_some() || ctx.config.current.is_some();
-    let of_fleet = if !has_site && ctx.has_fleet() { ctx.current_fleet()?.publisher_key } else { None };
-    let default = ctx.external.publisher().or(of_fleet);
-    let Some(name) = named.or(default.as_ref()) else {
-        if ctx.config.site.is_empty() {
-            return Err(CliError::usage(
-                "This computer has no site whose publisher key could sign the bundle.",
-            )
-            .remedy("create a key with qb key new builder --kind publisher, and add: --publisher builder"));
-        }
-        let current = ctx.current_site()?;
-        return ctx.open_key(&publisher(&current)?, Kind::Publisher, &current.name);
-    };
-    if !ctx.has_key(name) {
-        return Err(CliError::refused(format!("This computer has no key {name}."))
-            .remedy(format!("choose one of qb key list, or create it: qb key new {name} --kind publisher")));
-    }
-    ctx.open_key_file(name, Kind::Publisher)
 }
 
 /// Builds a bundle of Kubernetes: from a folder, from a list of addresses, or by the catalogue.
@@ -331,11 +187,4 @@ fn signed(unsigned: &Unsigned, key: &SecretKey, artifacts: &[u8]) -> (Digest, Ve
     let mut bytes = unsigned.sign(&[key]);
     bytes.extend_from_slice(artifacts);
     (manifest_digest(&unsigned.manifest), bytes)
-}
-
-pub(in crate::cmd) fn publisher(current: &CurrentSite) -> Result<Name, CliError> {
-    current.config.publisher_key.clone().ok_or_else(|| {
-        CliError::refused(format!("This computer has no publisher key for {}.", current.name))
-            .remedy("create one with qb key new NAME --kind publisher, then add publisher_key = \"NAME\" to the site in config.toml")
-    })
 }

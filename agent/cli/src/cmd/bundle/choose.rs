@@ -1,14 +1,12 @@
 //! Chooses what a new cluster runs, and the bundle that it is installed from. If the site has none, a rehearsal's is
 //! built here, and one of Kubernetes is offered.
 
-use qb_model::action::Action;
 use qb_model::basics::driver::{KUBEADM, REHEARSAL, capabilities};
-use qb_model::{Digest, Name, PublicKey, Version};
+use qb_model::{Digest, Name, Version};
 use qb_orders::request::CreateCluster;
-use qb_portal::view::{BundleView, NodeState, NodeView};
+use qb_portal::view::{BundleView, NodeView};
 
 use crate::args::values::ReleaseVersion;
-use crate::change::Change;
 use crate::change::confirm::Confirm;
 use crate::cmd::work::Source;
 use crate::context::session::Session;
@@ -16,7 +14,9 @@ use crate::error::{CliError, Exit};
 use crate::local::keyfile::Kind;
 use crate::text::{begins, bytes as size, clean};
 
-use super::build::{REHEARSAL_VERSION, build, publisher};
+use super::build::{REHEARSAL_VERSION, build};
+use super::keys::{accept, publisher};
+use super::offer::runs_kubernetes;
 use super::signed::{self, Wanted};
 use super::{offer, push};
 
@@ -46,11 +46,6 @@ pub fn driver<'a>(
         (None, None) if can_ask && nodes.iter().any(runs_kubernetes) => KUBEADM,
         (None, None) => REHEARSAL,
     }
-}
-
-/// Whether Kubernetes can be installed on a node: the agent alone, as in a demonstration, has no rights to do that.
-pub(in crate::cmd) fn runs_kubernetes(node: &NodeView) -> bool {
-    node.executor.is_some() && !matches!(node.state, NodeState::Waiting | NodeState::Revoked)
 }
 
 /// The bundle for a new cluster: the named one, else the newest accepted one for the driver. If there is none, one is
@@ -162,30 +157,4 @@ async fn build_and_push(
     let view = push::push_bytes(session, bytes).await?;
     ctx.out.hint(&format!("Sent the bundle to {}: {}.", current.name, size(view.size)));
     Ok(view)
-}
-
-/// Has the site accept bundles of a publisher.
-pub(in crate::cmd) async fn accept(
-    session: &mut Session<'_>,
-    name: &Name,
-    key: PublicKey,
-    confirm: Confirm,
-) -> Result<(), CliError> {
-    let mut change = Change::new(
-        Action::PublisherAdd { publisher: name.clone(), key },
-        format!("qb bundle trust {name} {key}"),
-    );
-    change.confirm = confirm;
-    match session.change(&change).await {
-        Ok(Some(view)) => session.print_accepted(&view, &format!("publisher {name}")),
-        Ok(None) => {}
-        Err(error) if error.reason.as_deref() == Some("key_in_use") => {
-            // The publisher may have been accepted in the meantime, or by an earlier run that was interrupted.
-            if !session.refresh_verified().await?.trust.publishers().contains_key(&key) {
-                return Err(error);
-            }
-        }
-        Err(error) => return Err(error),
-    }
-    Ok(())
 }

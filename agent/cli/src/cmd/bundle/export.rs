@@ -9,8 +9,8 @@ use crate::context::session::Session;
 use crate::error::{CliError, sentence};
 use crate::out::byte_bar::ByteBar;
 
-use super::report_written;
 use super::tree::verify_file;
+use super::written::report_written;
 
 /// Downloads a bundle of the site to a file, and verifies it.
 pub(super) async fn export(session: &Session<'_>, which: &str) -> Result<(), CliError> {

@@ -8,7 +8,8 @@ use qb_drivers::agent::AGENT;
 use qb_drivers::bundle::{Contents, VerifiedHead, merge, merged_label};
 use qb_model::{Digest, Name};
 
-use super::{build, report_written, tree};
+use super::written::report_written;
+use super::{keys, tree};
 use crate::context::{Ctx, Key};
 use crate::error::{CliError, sentence};
 
@@ -35,7 +36,7 @@ impl Half {
 }
 
 pub(super) fn run(ctx: &Ctx, one: &Path, other: &Path, publisher: Option<Name>) -> Result<(), CliError> {
-    let key = build::signing_key(ctx, publisher.as_ref())?;
+    let key = keys::signing_key(ctx, publisher.as_ref())?;
     let halves = [Half::open(ctx, one, &key)?, Half::open(ctx, other, &key)?];
     let label = merged_label(halves[0].head.manifest(), halves[1].head.manifest())
         .map_err(|e| CliError::usage(sentence(&e.to_string())))?;

@@ -3,11 +3,13 @@
 pub mod addon;
 pub(super) mod application;
 pub mod build;
+pub mod build_args;
 pub mod choose;
 pub mod download;
 pub mod export;
 pub mod find;
 pub mod fleet;
+pub(super) mod keys;
 mod kubeadm;
 pub mod list;
 mod merge;
@@ -25,18 +27,19 @@ pub mod tree;
 pub mod trust;
 mod usage;
 pub mod verify;
+mod written;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use qb_model::action::Action;
-use qb_model::{Digest, Name, PublicKey};
+use qb_model::{Name, PublicKey};
 
 use crate::args::values::{self, Oldest};
 use crate::cmd::work::{self, Work, one_site_only};
 use crate::context::Ctx;
 use crate::error::CliError;
 
-use build::BuildArgs;
+use build_args::BuildArgs;
 use export::export;
 use list::list;
 use push::pushed;
@@ -207,22 +210,4 @@ pub async fn run(ctx: &Ctx, verb: BundleCommand) -> Result<(), CliError> {
         BundleCommand::Build(args) => build::run(ctx, *args).await,
         other => work::run(ctx, other.request()?).await,
     }
-}
-
-/// Prints the digest of a bundle file that was written, and a likely next command.
-pub(super) fn report_written(ctx: &Ctx, digest: &Digest, to: &Path, next: &str) -> Result<(), CliError> {
-    if ctx.out.documents() {
-        let file = to.display().to_string();
-        return ctx.out.document(&serde_json::json!({"v": 1, "digest": digest, "file": file}));
-    }
-    ctx.out.print(&digest.to_string())?;
-    let site = ctx.globals.site.as_ref().or(ctx.config.current.as_ref());
-    if let Some(site) = site.filter(|_| ctx.config.site.len() > 1 || ctx.has_fleet()) {
-        ctx.out.name_site(site);
-    }
-    let is_for_fleet = ctx.globals.site.is_none() && ctx.has_fleet();
-    let next =
-        if is_for_fleet { next.replacen("bundle push", "fleet bundle push", 1) } else { next.to_owned() };
-    ctx.out.hint(&format!("Written to {}.  Next: {next}", to.display()));
-    Ok(())
 }

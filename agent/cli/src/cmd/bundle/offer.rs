@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use qb_model::basics::driver::KUBEADM;
 use qb_model::{Digest, Version};
 use qb_orders::request::CreateCluster;
-use qb_portal::view::{BundleView, NodeView};
+use qb_portal::view::{BundleView, NodeState, NodeView};
 
 use crate::args::mirror::MirrorArgs;
 use crate::args::values::ReleaseVersion;
@@ -18,10 +18,15 @@ use crate::error::CliError;
 use crate::local::keyfile::Kind;
 use crate::proof::audit;
 
-use super::build::{BuildArgs, publisher};
-use super::choose::{accept, runs_kubernetes};
+use super::build_args::BuildArgs;
+use super::keys::{accept, publisher};
 use super::merge::{self, Half};
 use super::{on_site, push, release, tree};
+
+/// Whether Kubernetes can be installed on a node: the agent alone, as in a demonstration, has no rights to do that.
+pub(in crate::cmd) fn runs_kubernetes(node: &NodeView) -> bool {
+    node.executor.is_some() && !matches!(node.state, NodeState::Waiting | NodeState::Revoked)
+}
 
 /// The architectures of the machines that can run Kubernetes, as publishers name them, the most frequent first.
 pub(super) fn architectures(nodes: &[NodeView]) -> Vec<&'static str> {

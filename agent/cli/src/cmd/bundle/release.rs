@@ -18,8 +18,10 @@ use crate::out::Out;
 use crate::out::byte_bar::ByteBar;
 use crate::text::bytes;
 
-use super::build::BuildArgs;
+use super::build_args::BuildArgs;
 
+/// The folder of add-ons in a catalogue.
+pub(super) const ADDONS: &str = "addons";
 /// Largest file of a catalogue, in bytes.
 const CATALOGUE_BYTES: u64 = 4 * 1024 * 1024;
 /// Largest file of mirrors, in bytes.
@@ -41,8 +43,7 @@ fn fetch_error(error: FetchError) -> CliError {
 /// A file of it is missing or damaged.
 pub fn catalogue(folder: Option<&Path>) -> Result<Catalogue, CliError> {
     // A folder may have add-ons only.
-    let has_releases =
-        |folder: &&Path| folder.join(FILES[0]).exists() || !folder.join(super::addon::FOLDER).is_dir();
+    let has_releases = |folder: &&Path| folder.join(FILES[0]).exists() || !folder.join(ADDONS).is_dir();
     let Some(folder) = folder.filter(has_releases) else {
         return crate::local::catalogue::current();
     };

@@ -7,7 +7,8 @@ use std::path::Path;
 use qb_drivers::bundle::{Manifest, Unsigned};
 use qb_model::{Name, PublicKey};
 
-use super::{build, report_written, tree};
+use super::written::report_written;
+use super::{keys, tree};
 use crate::context::Ctx;
 use crate::error::CliError;
 use crate::text::now;
@@ -22,7 +23,7 @@ pub(super) fn run(
     signed_by: PublicKey,
     publisher: Option<&Name>,
 ) -> Result<(), CliError> {
-    let key = build::signing_key(ctx, publisher)?;
+    let key = keys::signing_key(ctx, publisher)?;
     if key.public == signed_by {
         return Err(CliError::usage("The bundle would be signed with the same key again.")
             .remedy("name another key of qb key list: --publisher NAME"));

@@ -9,7 +9,7 @@ use qb_drivers::bundle::{Artifact, ArtifactKind, Contents, VerifiedHead, claimed
 use qb_model::{Name, Version};
 use qb_release::Tree;
 
-use super::build::BuildArgs;
+use super::build_args::BuildArgs;
 use super::{addon, push};
 use crate::context::{Ctx, Key};
 use crate::error::{CliError, sentence};

@@ -16,9 +16,10 @@ use crate::access::kubectl::{TemporaryKubeconfig, program};
 use crate::args::mirror::MirrorArgs;
 use crate::args::values::ReleaseVersion;
 use crate::change::confirm::Confirm;
-use crate::cmd::bundle::choose::{accept, newest_match};
+use crate::cmd::bundle::choose::newest_match;
+use crate::cmd::bundle::keys::accept;
 use crate::cmd::bundle::signed::{self, Wanted};
-use crate::cmd::bundle::{build, offer, push, release};
+use crate::cmd::bundle::{keys, offer, push, release};
 use crate::cmd::cluster;
 use crate::cmd::cluster::ClusterCommand;
 use crate::cmd::cluster::attach::AttachArgs;
@@ -142,7 +143,7 @@ async fn bundle(
     if let Some(held) = newest_match(&bundles, &KUBEADM.parse()?, None, Some(&version)) {
         return Ok(held.clone());
     }
-    let own = build::publisher(&session.site)?;
+    let own = keys::publisher(&session.site)?;
     let key = session.ctx.open_key(&own, Kind::Publisher, &session.site.name)?;
     let publishers = audit::trust_state(session).await?.publishers().clone();
     // The download shows its progress.
