@@ -363,7 +363,7 @@ pub async fn run(ctx: &Ctx, verb: ClusterCommand) -> Result<(), CliError> {
         ClusterCommand::Taint(args) => label::run(&mut session, &args, true).await,
         ClusterCommand::Addon(AddonCommand::List { cluster }) => addon::list(&mut session, &cluster).await,
         ClusterCommand::Addon(AddonCommand::Set(args)) if !args.is_of_catalogue() => {
-            Box::pin(addon::application::run(&mut session, &args)).await
+            Box::pin(addon::application::command::run(&mut session, &args)).await
         }
         ClusterCommand::Options { cluster } => options::list(&mut session, &cluster).await,
         ClusterCommand::Registry(RegistryCommand::List { cluster }) => {

@@ -86,7 +86,7 @@ pub(super) async fn set_application(
     let clusters = Vec::from_iter(reported.filter(|cluster| cluster.name == args.cluster).cloned());
     let has_application =
         clusters.iter().filter_map(|it| it.addons.get(&args.addon)).any(|it| is_application(&it.values));
-    match application::small_manifest(args, &files, has_application)? {
+    match application::command::small_manifest(args, &files, has_application)? {
         Some(Work::Manifest(cluster, addon, own)) if own.has_secrets() => {
             let (lines, secrets) = own.split();
             let sealed =

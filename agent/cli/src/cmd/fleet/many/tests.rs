@@ -14,7 +14,8 @@ use qb_orders::{Bundle, Request, Software, built_in_catalogue};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cmd::cluster::addon::application::{manifests, small_manifest};
+use crate::cmd::cluster::addon::application::command::small_manifest;
+use crate::cmd::cluster::addon::application::manifests;
 use crate::cmd::help;
 use crate::cmd::scope::handles_selector;
 use crate::cmd::work::one_site_only;

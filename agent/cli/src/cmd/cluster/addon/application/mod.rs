@@ -6,6 +6,7 @@
 //!
 //! | file | what |
 //! |---|---|
+//! | `command.rs` | from the flags to the work: a manifest in the order, or an application |
 //! | `args.rs`, `input.rs` | what is given, and its fingerprint |
 //! | `chart.rs`, `values.rs`, `manifests.rs`, `programs.rs` | the sources; Helm and kustomize |
 //! | `served.rs` | charts for `qb serve`, from its allowed hosts |
@@ -22,6 +23,7 @@
 mod args;
 mod capabilities;
 mod chart;
+pub(in crate::cmd) mod command;
 mod difference;
 pub(in crate::cmd) mod fleet;
 mod generated;
@@ -50,51 +52,6 @@ pub(in crate::cmd) use prepared::Prepared;
 pub(in crate::cmd) use qb_orders::site::is_application;
 pub use values::Values as ChartValues;
 
-use super::FILE_BYTES;
-use super::own::OwnManifest;
-use super::set::{AddonSetArgs, signed_addon, values_of};
-use crate::cmd::work::{Source, Work};
-use crate::context::session::Session;
-use crate::error::CliError;
-use manifests::Manifest;
-
 /// Why a site cannot get a chart that generates values, and the remedy. It follows "because".
 pub(in crate::cmd) const OLD_AGENTS: &str =
     "agents of 0.3 cannot generate values: upgrade the agents first, or give the values to the chart";
-
-/// The work for the one manifest that `args` name, if the order itself can carry it and no flag asks for a bundle. An add-on
-/// that `is_application` stays one when its manifest shrinks, and so keeps its namespace and its images.
-///
-/// # Errors
-/// It is not a manifest.
-pub(in crate::cmd) fn small_manifest(
-    args: &AddonSetArgs,
-    files: &[Manifest],
-    is_application: bool,
-) -> Result<Option<Work>, CliError> {
-    let ([file], [path]) = (files, &args.files[..]) else { return Ok(None) };
-    if is_application
-        || path.is_dir()
-        || args.application.needs_bundle()
-        || file.text.len() as u64 > FILE_BYTES
-    {
-        return Ok(None);
-    }
-    let own = Some(OwnManifest::read(&file.text, &file.source)?).filter(OwnManifest::fits);
-    Ok(own.map(|own| Work::Manifest(args.cluster.clone(), args.addon.clone(), Box::new(own))))
-}
-
-/// `qb cluster addon set` with a chart, a kustomize folder or manifests.
-///
-/// # Errors
-/// See [`Input::load`] and [`Input::set`].
-pub(in crate::cmd) async fn run(session: &mut Session<'_>, args: &AddonSetArgs) -> Result<(), CliError> {
-    let files = manifests::read(&args.files)?;
-    let now =
-        signed_addon(&*session.verified().await?, &args.cluster, &args.addon).map(|now| values_of(&now));
-    let work = match small_manifest(args, &files, now.as_ref().is_some_and(is_application))? {
-        Some(work) => work,
-        None => Work::Application(Box::new(Input::load(session.ctx, args, &files, now.as_ref()).await?)),
-    };
-    work.carry_out(session, &Source::default()).await
-}
