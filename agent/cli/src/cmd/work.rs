@@ -139,7 +139,7 @@ async fn request_at(session: &mut Session<'_>, request: Request, source: &Source
         Request::Attach(wanted) => cluster::attach::run(session, wanted, false).await,
         Request::LabelNode { node, labels } => node::label::label(session, &node, labels).await,
         Request::SetNtp { node, servers } => node::ntp::run(session, &node, servers).await,
-        Request::SetPolicy(changes) => policy::set(session, changes).await,
+        Request::SetPolicy(changes) => policy::set::run(session, changes).await,
         Request::Maintain(wanted) => node::maintain::order(session, wanted).await,
         Request::StopUpgrade(Some(name)) => cluster::upgrade::halt(session, &name).await,
         Request::StopUpgrade(None) => agent::upgrade::stop(session).await,
