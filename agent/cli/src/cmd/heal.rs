@@ -5,6 +5,7 @@ use qb_model::care::HealingPolicy;
 use qb_portal::view::HealingView;
 
 use crate::args::values;
+use crate::cmd::one_site;
 use crate::cmd::work::{Source, Work, one_site_only};
 use crate::context::session::Session;
 use crate::error::CliError;
@@ -76,7 +77,7 @@ impl HealArgs {
 pub(super) async fn run(session: &mut Session<'_>, verb: HealCommand) -> Result<(), CliError> {
     match verb {
         HealCommand::Status => status(session).await,
-        other => other.request()?.carry_out(session, &Source::default()).await,
+        other => one_site::carry_out(other.request()?, session, &Source::default()).await,
     }
 }
 

@@ -26,6 +26,7 @@ pub mod kubectl;
 pub mod login;
 pub mod man;
 pub mod node;
+mod one_site;
 pub mod overview;
 pub mod package;
 mod planning;

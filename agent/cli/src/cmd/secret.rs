@@ -7,7 +7,6 @@ use qb_model::{NodeId, SiteId};
 use zeroize::Zeroizing;
 
 use super::node::find::find_member;
-use super::work::Work;
 use super::{checked, planning};
 use crate::change::Change;
 use crate::context::session::Session;
@@ -71,12 +70,6 @@ pub(super) struct WithSecret {
     pub from: Vec<String>,
     /// Whether the site's relays get it, too.
     pub relay: bool,
-}
-
-impl From<WithSecret> for Work {
-    fn from(wanted: WithSecret) -> Self {
-        Self::WithSecret(Box::new(wanted))
-    }
 }
 
 impl WithSecret {

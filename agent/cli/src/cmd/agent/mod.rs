@@ -6,7 +6,8 @@ pub mod upgrade;
 
 use qb_orders::Request;
 
-use crate::cmd::work::{self, Work, one_site_only};
+use crate::cmd::one_site;
+use crate::cmd::work::{Work, one_site_only};
 use crate::context::Ctx;
 use crate::error::CliError;
 use crate::follow::watch::print_or_watch;
@@ -68,6 +69,6 @@ pub async fn run(ctx: &Ctx, verb: AgentCommand) -> Result<(), CliError> {
             Err(CliError::usage("Name the nodes that go first: --first NODE,NODE or --first-zone ZONE."))
         }
         AgentCommand::Upgrade(args) => upgrade(&mut ctx.session().await?, &args).await,
-        other => work::run(ctx, other.request()?).await,
+        other => one_site::run(ctx, other.request()?).await,
     }
 }

@@ -15,7 +15,8 @@ use qb_orders::Request;
 
 use crate::args::values;
 use crate::change::Change;
-use crate::cmd::work::{self, Work, one_site_only};
+use crate::cmd::one_site;
+use crate::cmd::work::{Work, one_site_only};
 use crate::context::Ctx;
 use crate::error::CliError;
 use crate::text::{now, typed_command};
@@ -142,7 +143,7 @@ pub async fn run(ctx: &Ctx, verb: AlertCommand) -> Result<(), CliError> {
     match verb {
         AlertCommand::List => list::alerts(ctx).await,
         AlertCommand::Channel(ChannelCommand::List) => channel::list(&mut ctx.session().await?).await,
-        AlertCommand::Channel(ChannelCommand::Add(args)) => work::run(ctx, args.request()?.into()).await,
+        AlertCommand::Channel(ChannelCommand::Add(args)) => one_site::run(ctx, args.request()?.into()).await,
         AlertCommand::Channel(ChannelCommand::Test { name }) => {
             let change = Change::new(Action::AlertChannelTest { name: name.clone() }, typed_command());
             channel::send_test(&mut ctx.session().await?, &name, &change).await
@@ -152,6 +153,6 @@ pub async fn run(ctx: &Ctx, verb: AlertCommand) -> Result<(), CliError> {
         AlertCommand::Test { rule, series, every, values } => {
             rules::test(ctx, &rule, &series, every, &values)
         }
-        other => work::run(ctx, other.request()?).await,
+        other => one_site::run(ctx, other.request()?).await,
     }
 }

@@ -5,6 +5,7 @@ use qb_orders::Request;
 use super::difference::Step;
 use super::export;
 use super::file::SiteFile;
+use crate::cmd::one_site;
 use crate::cmd::work::Source;
 use crate::context::Ctx;
 use crate::context::session::Session;
@@ -31,7 +32,7 @@ pub(super) async fn carry_out_all(
         }
         let installs = |it: &&Request| matches!(it, Request::CreateCluster(_) | Request::UpgradeCluster(_));
         with_addons = step.work.request().filter(installs).and_then(Request::cluster).cloned();
-        step.work.carry_out(session, &Source::default()).await.inspect_err(stopped)?;
+        one_site::carry_out(step.work, session, &Source::default()).await.inspect_err(stopped)?;
     }
     Ok(())
 }

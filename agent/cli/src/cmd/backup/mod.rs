@@ -18,7 +18,8 @@ use std::path::PathBuf;
 use qb_model::Name;
 use qb_model::action::Action;
 
-use crate::cmd::work::{self, Work, one_site_only};
+use crate::cmd::one_site;
+use crate::cmd::work::{Work, one_site_only};
 use crate::context::Ctx;
 use crate::error::CliError;
 
@@ -186,6 +187,6 @@ pub async fn run(ctx: &Ctx, verb: BackupCommand) -> Result<(), CliError> {
         }
         BackupCommand::Drill { backup, etcdutl } => drill::run(ctx, &backup, etcdutl),
         BackupCommand::Volumes(verb) => Box::pin(volumes::run(ctx, verb)).await,
-        other => work::run(ctx, other.request()?).await,
+        other => one_site::run(ctx, other.request()?).await,
     }
 }

@@ -35,7 +35,8 @@ use qb_model::action::Action;
 use qb_model::{Name, PublicKey};
 
 use crate::args::values::{self, Oldest};
-use crate::cmd::work::{self, Work, one_site_only};
+use crate::cmd::one_site;
+use crate::cmd::work::{Work, one_site_only};
 use crate::context::Ctx;
 use crate::error::CliError;
 
@@ -208,6 +209,6 @@ pub async fn run(ctx: &Ctx, verb: BundleCommand) -> Result<(), CliError> {
             sign::run(ctx, &file, signed_by, publisher.as_ref())
         }
         BundleCommand::Build(args) => build::run(ctx, *args).await,
-        other => work::run(ctx, other.request()?).await,
+        other => one_site::run(ctx, other.request()?).await,
     }
 }

@@ -34,8 +34,8 @@ use qb_orders::Request;
 use crate::args::drain::DrainArgs;
 use crate::args::filter::FilterArgs;
 use crate::cmd::backup::volumes::{MoveArgs, detach_and_move};
-use crate::cmd::checked;
 use crate::cmd::work::{Source, Work, one_site_only};
+use crate::cmd::{checked, one_site};
 use crate::context::Ctx;
 use crate::error::CliError;
 
@@ -378,7 +378,7 @@ pub async fn run(ctx: &Ctx, verb: ClusterCommand) -> Result<(), CliError> {
             {
                 registry::sign::check_exists(&session, args, parts).await?;
             }
-            work.carry_out(&mut session, &other.source().unwrap_or_default()).await
+            one_site::carry_out(work, &mut session, &other.source().unwrap_or_default()).await
         }
     };
     match result {

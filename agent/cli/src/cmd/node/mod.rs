@@ -24,6 +24,7 @@ use qb_orders::Request;
 
 use crate::args::drain::{DrainArgs, DrainPolicyArgs};
 use crate::args::filter::FilterArgs;
+use crate::cmd::one_site;
 use crate::cmd::work::{Source, Work, one_site_only};
 use crate::context::Ctx;
 use crate::error::CliError;
@@ -268,7 +269,7 @@ pub async fn run(ctx: &Ctx, verb: NodeCommand) -> Result<(), CliError> {
         NodeCommand::Updates => updates::list(&mut session).await,
         NodeCommand::Maintenance => maintain::list(&mut session).await,
         NodeCommand::Revoke { node, then } => revoke(&mut session, &node, then).await,
-        other => other.request(ctx)?.carry_out(&mut session, &Source::default()).await,
+        other => one_site::carry_out(other.request(ctx)?, &mut session, &Source::default()).await,
     };
     match result {
         Err(error) => Err(session.qualify(error).await),

@@ -15,9 +15,9 @@ use crate::error::CliError;
 use crate::proof::audit;
 use crate::text::{clean, names, span};
 
-use super::checked;
 use super::node::find::find_member;
 use super::work::{Source, Work, one_site_only};
+use super::{checked, one_site};
 
 /// The verbs of `qb policy`.
 #[derive(Debug, clap::Subcommand)]
@@ -83,7 +83,7 @@ pub async fn run(session: &mut Session<'_>, verb: PolicyCommand) -> Result<(), C
     let policy = audit::trust_state(session).await?.policy().clone();
     if verb.changes() {
         let work = verb.request(Some(&checked::nodes(session).await?))?;
-        return work.carry_out(session, &Source::default()).await;
+        return one_site::carry_out(work, session, &Source::default()).await;
     }
     session.warn_if_stale().await?;
     if ctx.out.documents() { ctx.out.document(&policy) } else { ctx.out.print(&policy_page(&policy)) }

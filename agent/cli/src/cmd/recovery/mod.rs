@@ -12,6 +12,7 @@ use qb_model::charter::Recovery;
 use qb_model::{Name, PublicKey};
 
 use crate::args::values;
+use crate::cmd::one_site;
 use crate::cmd::work::{Source, Work, one_site_only};
 use crate::context::Ctx;
 use crate::error::CliError;
@@ -133,6 +134,6 @@ pub async fn run(ctx: &Ctx, verb: RecoveryCommand) -> Result<(), CliError> {
         }
         RecoveryCommand::Use(args) => replace(&session, &args).await,
         RecoveryCommand::Sign { file, with } => sign(&session, &file, &with).await,
-        other => other.request(ctx)?.carry_out(&mut session, &Source::default()).await,
+        other => one_site::carry_out(other.request(ctx)?, &mut session, &Source::default()).await,
     }
 }

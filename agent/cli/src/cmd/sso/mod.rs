@@ -15,12 +15,12 @@ use crate::change::Change;
 use crate::change::confirm::Confirm;
 use crate::cmd::work::{Work, one_site_only};
 use crate::context::Ctx;
-use crate::context::session::Session;
 use crate::error::CliError;
 use crate::proof::verified::Snapshot;
 use crate::sso::provider::Provider;
 use crate::text::{clean, typed_command};
 
+use set::replace;
 use settings::{GroupArg, GroupRole, SetArgs};
 
 /// The verbs of `qb sso`.
@@ -237,20 +237,4 @@ pub fn with_group(mut provider: SsoProvider, verb: GroupCommand) -> Result<SsoPr
         }
     }
     Ok(provider)
-}
-
-/// Signs new settings, unless the site has them. Empty `keys` keep the present ones.
-async fn replace(session: &mut Session<'_>, action: Action) -> Result<(), CliError> {
-    if let Action::SsoSet { provider, keys } = &action
-        && let Some(old) = session.verified().await?.trust.sso()
-        && old.provider == *provider
-        && (keys.is_empty() || *keys == old.keys)
-    {
-        session.ctx.out.hint("The site has these settings already. Nothing was signed.");
-        return Ok(());
-    }
-    if let Some(view) = session.change(&Change::new(action, typed_command())).await? {
-        session.finish(&view, "single sign-on is set", Some("qb sso show"))?;
-    }
-    Ok(())
 }

@@ -12,13 +12,14 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
 use super::settings::{self, NONE, SetArgs};
+use crate::change::Change;
 use crate::context::session::Session;
 use crate::error::{CliError, sentence};
 use crate::local::files;
 use crate::out::Out;
 use crate::proof::verified::Snapshot;
 use crate::sso::provider::Provider;
-use crate::text::clean;
+use crate::text::{clean, typed_command};
 
 /// Longest file with keys or certificates in bytes.
 const FILE_BYTES: u64 = 1 << 20;
@@ -77,7 +78,7 @@ pub(in crate::cmd) async fn run(session: &mut Session<'_>, settings: Settings) -
     let action = settings.action(eligible(&site)).ok_or_else(|| {
         CliError::refused("The site has no machine that may fetch the provider's keys.").remedy("add --pin")
     })?;
-    super::replace(session, action).await
+    replace(session, action).await
 }
 
 /// The settings without a change of machines, and the keys to pin. The provider is contacted only if the flags change how it
@@ -180,4 +181,20 @@ fn read_authorities(file: &Path) -> Result<Vec<String>, CliError> {
         CliError::usage(format!("{} holds no valid certificate.", file.display()))
             .remedy("give a file in PEM format")
     })
+}
+
+/// Signs new settings, unless the site has them. Empty `keys` keep the present ones.
+pub(super) async fn replace(session: &mut Session<'_>, action: Action) -> Result<(), CliError> {
+    if let Action::SsoSet { provider, keys } = &action
+        && let Some(old) = session.verified().await?.trust.sso()
+        && old.provider == *provider
+        && (keys.is_empty() || *keys == old.keys)
+    {
+        session.ctx.out.hint("The site has these settings already. Nothing was signed.");
+        return Ok(());
+    }
+    if let Some(view) = session.change(&Change::new(action, typed_command())).await? {
+        session.finish(&view, "single sign-on is set", Some("qb sso show"))?;
+    }
+    Ok(())
 }

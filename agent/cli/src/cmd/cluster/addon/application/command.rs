@@ -7,6 +7,7 @@ use super::manifests::{self, Manifest};
 use crate::cmd::cluster::addon::FILE_BYTES;
 use crate::cmd::cluster::addon::own::OwnManifest;
 use crate::cmd::cluster::addon::set::{AddonSetArgs, signed_addon, values_of};
+use crate::cmd::one_site;
 use crate::cmd::work::{Source, Work};
 use crate::context::session::Session;
 use crate::error::CliError;
@@ -45,5 +46,5 @@ pub(in crate::cmd) async fn run(session: &mut Session<'_>, args: &AddonSetArgs) 
         Some(work) => work,
         None => Work::Application(Box::new(Input::load(session.ctx, args, &files, now.as_ref()).await?)),
     };
-    work.carry_out(session, &Source::default()).await
+    one_site::carry_out(work, session, &Source::default()).await
 }
