@@ -41,7 +41,7 @@ pub(in crate::cmd) async fn run(
     session.print_accepted(&view, &what);
     follow(session, &view, name, goal).await?;
     if matches!(change.action, Action::ClusterBackup { .. }) && !is_adopted && !session.ctx.globals.no_wait {
-        crate::cmd::backup::volumes::await_requested(session, name, view.digest).await?;
+        crate::cmd::backup::volumes::list::await_requested(session, name, view.digest).await?;
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! `qb backup volumes`: backups of the contents of local volumes.
 
-mod list;
+pub(in crate::cmd) mod list;
 mod moving;
 mod offline;
 mod pinned;
@@ -18,7 +18,6 @@ use crate::context::Ctx;
 use crate::error::CliError;
 use crate::text::typed_command;
 
-pub(in crate::cmd) use list::await_requested;
 pub(crate) use moving::MoveArgs;
 pub(in crate::cmd) use moving::detach_and_move;
 
