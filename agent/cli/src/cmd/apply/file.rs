@@ -5,9 +5,7 @@ use std::collections::BTreeMap;
 use qb_portal::utoipa::{self, ToSchema};
 use serde::{Deserialize, Serialize};
 
-use super::groups::GroupSpec;
 use super::origins::Origins;
-use super::registries::RegistrySpec;
 use crate::cmd::cluster::addon::application::ChartValues;
 use crate::cmd::cluster::create::PodNetwork;
 
@@ -227,8 +225,69 @@ pub(super) struct PolicySpec {
     pub browser_actions: Option<Vec<String>>,
 }
 
+/// A group of nodes, as for `qb cluster group set`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct GroupSpec {
+    /// The machines, by their labels, such as `kind=gpu`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub selector: Option<String>,
+    /// Selects all members instead.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub all: bool,
+    /// Where the groups of a node disagree, the highest priority wins, and then the first name.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "number::<_, _, 65535>")]
+    pub priority: Option<u16>,
+    /// Labels of the nodes in Kubernetes.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
+    /// Their taints, each as `KEY=VALUE:EFFECT` or `KEY:EFFECT`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub taints: Vec<String>,
+    /// What `qb cluster group settings` lists.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub settings: BTreeMap<String, String>,
+}
+
+/// A registry, a mirror or the proxy, with the flags of `qb cluster registry set`. If it has any of the first four fields,
+/// they replace the host's settings. If it has any of the others, they replace its login.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct RegistrySpec {
+    /// The URLs that are asked first, in this order.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub mirrors: Vec<String>,
+    /// Whether the registry itself is never asked.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub mirrors_only: bool,
+    /// The host's certificate authority: a PEM file, or its text.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca: Option<String>,
+    /// Whether its certificate is accepted without verification.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub insecure: bool,
+    /// The user of the login.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// The file with the password.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub password_file: Option<String>,
+    /// The environment variable with the password.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub password_env: Option<String>,
+    /// The file with an identity token.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub token_file: Option<String>,
+    /// The PEM file with a client certificate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_cert: Option<String>,
+    /// The PEM file with its key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_key: Option<String>,
+}
+
 /// Reads a number of at most `MAX`, with or without quotes: programs that write YAML often add them.
-pub(super) fn number<'de, D: serde::Deserializer<'de>, T: std::str::FromStr, const MAX: u16>(
+fn number<'de, D: serde::Deserializer<'de>, T: std::str::FromStr, const MAX: u16>(
     from: D,
 ) -> Result<Option<T>, D::Error> {
     let read = |value: serde_json::Value| {

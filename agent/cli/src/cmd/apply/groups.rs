@@ -1,47 +1,16 @@
 //! Groups of nodes in the files of `qb apply`. A group that a file names is replaced whole; others stay.
 
-use std::collections::BTreeMap;
-
 use qb_drivers::groups::pairs;
 use qb_model::Name;
 use qb_model::action::{NodeGroup, Standing};
 use qb_model::fields::Values;
 use qb_model::proofs::verified::VerifiedSite;
-use qb_portal::utoipa::{self, ToSchema};
-use serde::{Deserialize, Serialize};
 
 use super::difference::line;
-use super::file::SiteFile;
+use super::file::{GroupSpec, SiteFile};
 use crate::cmd::cluster::group::{self, SetArgs};
 use crate::error::CliError;
 use crate::text::clean;
-
-/// A group of nodes, as for `qb cluster group set`.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-#[serde(default, deny_unknown_fields)]
-pub(super) struct GroupSpec {
-    /// The machines, by their labels, such as `kind=gpu`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub selector: Option<String>,
-    /// Selects all members instead.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub all: bool,
-    /// Where the groups of a node disagree, the highest priority wins, and then the first name.
-    #[serde(
-        skip_serializing_if = "Option::is_none",
-        deserialize_with = "super::file::number::<_, _, 65535>"
-    )]
-    pub priority: Option<u16>,
-    /// Labels of the nodes in Kubernetes.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub labels: BTreeMap<String, String>,
-    /// Their taints, each as `KEY=VALUE:EFFECT` or `KEY:EFFECT`.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub taints: Vec<String>,
-    /// What `qb cluster group settings` lists.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub settings: BTreeMap<String, String>,
-}
 
 fn words(values: &Values) -> impl Iterator<Item = String> {
     values.iter().map(|(key, value)| format!("{key}={value}"))

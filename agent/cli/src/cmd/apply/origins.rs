@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
+use qb_drivers::yaml::{self, Dialect};
 use serde::de::{self, Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::Spanned;
 
@@ -27,7 +28,7 @@ impl Origins {
     /// Those of each document of a file. A text that has no outline is named without lines.
     pub(super) fn of(path: &Path, text: &str) -> impl Iterator<Item = Self> {
         let file = path.display().to_string();
-        let outlines: Vec<Outline> = super::input::documents(text).unwrap_or_default();
+        let outlines: Vec<Outline> = yaml::documents(text, Dialect::Own).unwrap_or_default();
         outlines.into_iter().chain(std::iter::repeat_with(Outline::default)).map(move |outline| {
             let mut all = Self(BTreeMap::from([(Vec::new(), file.clone())]));
             all.record(&file, &[], outline);

@@ -8,11 +8,9 @@ use qb_model::action::{Action, Registry, Standing};
 use qb_model::fields::{ObjectId, Values};
 use qb_model::fleet::report::{SiteReport, manifest_digest};
 use qb_model::proofs::verified::VerifiedSite;
-use qb_portal::utoipa::{self, ToSchema};
-use serde::{Deserialize, Serialize};
 
 use super::difference::{Step, difference_line, line};
-use super::file::SiteFile;
+use super::file::{RegistrySpec, SiteFile};
 use super::settings::parse_flags;
 use crate::cmd::cluster::registry::wanted::{self, Part};
 use crate::cmd::cluster::registry::{RegistrySetArgs, sign};
@@ -22,43 +20,6 @@ use crate::error::CliError;
 
 /// By host; null removes a host's settings and its login.
 pub(super) type Registries = BTreeMap<String, Option<RegistrySpec>>;
-
-/// A registry, a mirror or the proxy, with the flags of `qb cluster registry set`. If it has any of the first four fields,
-/// they replace the host's settings. If it has any of the others, they replace its login.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-#[serde(default, deny_unknown_fields)]
-pub(super) struct RegistrySpec {
-    /// The URLs that are asked first, in this order.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub mirrors: Vec<String>,
-    /// Whether the registry itself is never asked.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub mirrors_only: bool,
-    /// The host's certificate authority: a PEM file, or its text.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub ca: Option<String>,
-    /// Whether its certificate is accepted without verification.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub insecure: bool,
-    /// The user of the login.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub user: Option<String>,
-    /// The file with the password.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub password_file: Option<String>,
-    /// The environment variable with the password.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub password_env: Option<String>,
-    /// The file with an identity token.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub token_file: Option<String>,
-    /// The PEM file with a client certificate.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub client_cert: Option<String>,
-    /// The PEM file with its key.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub client_key: Option<String>,
-}
 
 impl RegistrySpec {
     fn of(set: &Registry) -> Self {
