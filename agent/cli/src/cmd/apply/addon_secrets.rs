@@ -7,8 +7,8 @@ use qb_model::Name;
 use qb_model::action::Action;
 use qb_orders::Request;
 
-use super::difference::Step;
 use super::file::SiteFile;
+use super::step::Step;
 use crate::cmd::cluster::addon::own::OwnManifest;
 use crate::cmd::work::Work;
 use crate::context::session::Session;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use qb_model::Version;
 
-use super::difference::Step;
 use super::file::{AddonSpec, SiteFile};
+use super::step::Step;
 use crate::args::values;
 use crate::cmd::bundle::release;
 use crate::cmd::cluster::ClusterCommand;

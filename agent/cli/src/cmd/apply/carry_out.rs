@@ -2,9 +2,9 @@
 
 use qb_orders::Request;
 
-use super::difference::Step;
 use super::export;
 use super::file::SiteFile;
+use super::step::Step;
 use crate::cmd::one_site;
 use crate::cmd::work::Source;
 use crate::context::Ctx;

@@ -6,8 +6,8 @@ use qb_model::action::{NodeGroup, Standing};
 use qb_model::fields::Values;
 use qb_model::proofs::verified::VerifiedSite;
 
-use super::difference::line;
 use super::file::{GroupSpec, SiteFile};
+use super::step::line;
 use crate::cmd::cluster::group::{self, SetArgs};
 use crate::error::CliError;
 use crate::text::clean;
@@ -100,7 +100,7 @@ pub(super) fn differences(words: &[&str], is: &SiteFile) -> Option<Vec<String>> 
 
 #[cfg(test)]
 mod tests {
-    use super::super::difference::Step;
+    use super::super::step::Step;
     use super::*;
 
     #[test]

@@ -5,7 +5,7 @@
 //! | `file` `export` | the format; describes a site as it is |
 //! | `input` `merge` | reads files and folders; joins their documents |
 //! | `compare` | from a description and a site to the requests between them |
-//! | `direct` `difference` `carry_out` | without a template: the work of ordinary commands at each site |
+//! | `direct` `difference` `step` `carry_out` | without a template: the work of ordinary commands at each site |
 //! | `settings` `signed_settings` `setting_steps` | grants, backups, alerts, healing and maintenance: read, exported, as commands |
 //! | `origins` | file and line for errors |
 //! | `groups` | groups of nodes |
@@ -31,6 +31,7 @@ mod rights;
 mod setting_steps;
 mod settings;
 mod signed_settings;
+mod step;
 pub(super) mod template;
 
 use std::path::PathBuf;

@@ -9,9 +9,9 @@ use qb_model::fields::{ObjectId, Values};
 use qb_model::fleet::report::{SiteReport, manifest_digest};
 use qb_model::proofs::verified::VerifiedSite;
 
-use super::difference::{Step, difference_line, line};
 use super::file::{RegistrySpec, SiteFile};
 use super::settings::parse_flags;
+use super::step::{Step, difference_line, line};
 use crate::cmd::cluster::registry::wanted::{self, Part};
 use crate::cmd::cluster::registry::{RegistrySetArgs, sign};
 use crate::cmd::work::Work;

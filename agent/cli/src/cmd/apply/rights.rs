@@ -3,7 +3,7 @@
 use qb_model::action::Action;
 use qb_orders::{Missing, Site, Software};
 
-use super::difference::Step;
+use super::step::Step;
 use crate::cmd::bundle::keys::publisher;
 use crate::cmd::bundle::signed::{self, Wanted};
 use crate::cmd::cluster::registry::wanted::Part;

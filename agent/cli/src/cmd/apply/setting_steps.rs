@@ -5,9 +5,9 @@ use qb_model::action::Action;
 use qb_model::fields::Values;
 use qb_portal::view::NodeView;
 
-use super::difference::{Step, difference_line, line};
 use super::file::SiteFile;
 use super::settings::{self, arguments};
+use super::step::{Step, difference_line, line};
 use super::{plan_digest, signed_settings as signed};
 use crate::cmd::alert::channel::{self, ChannelArgs};
 use crate::cmd::backup::target::{self, TargetArgs};
