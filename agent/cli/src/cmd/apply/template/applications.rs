@@ -10,18 +10,13 @@ use qb_model::fleet::step::Step;
 use qb_model::{Digest, Name, NodeId, PublicKey, Version};
 use serde_json::json;
 
-use super::plan::{Members, Plan, Site, Software};
-use super::survey::Planned;
+use super::site::{Members, Plan, Site, Software, Unsealed, Wanted};
 use crate::cmd::apply::file::{AddonSpec, SiteFile};
-use crate::cmd::bundle::fleet::{FleetBundle, stored};
 use crate::cmd::cluster::addon::application::manifests::{self, Manifest};
 use crate::cmd::cluster::addon::application::{Input, OLD_AGENTS, Prepared};
 use crate::cmd::cluster::addon::own::OwnManifest;
 use crate::error::CliError;
 use crate::fleet::FleetSession;
-
-/// An application in a site's description, after its cluster and its name.
-pub(super) type Wanted = (Name, Name, AddonSpec);
 
 /// Takes the applications out of a description.
 ///
@@ -43,17 +38,6 @@ pub(super) fn take(site: &mut SiteFile) -> Result<Vec<Wanted>, CliError> {
         }
     }
     Ok(all)
-}
-
-/// A step that still lacks its bundle and the sealed key of its Secrets.
-pub(super) struct Unsealed {
-    /// Its position in the plan.
-    step: usize,
-    application: Arc<Prepared>,
-    /// Who gets the Secrets.
-    keys: Vec<NodeId>,
-    /// The publishers that the site accepts.
-    publishers: Vec<PublicKey>,
 }
 
 /// What was read and rendered so far, by everything that it depends on.
@@ -223,43 +207,4 @@ impl Renderer {
 pub(super) fn own_publisher(fleet: &FleetSession<'_>, software: &Software) -> Option<(Name, PublicKey)> {
     let name = fleet.ctx.external.publisher().or(fleet.config.publisher_key.clone())?;
     software.own_publishers.iter().find(|(_, own)| **own == name).map(|(key, _)| (name.clone(), *key))
-}
-
-/// The steps of each site that gets a part, with their Secrets sealed. Bundles that the relay lacks are built and uploaded.
-///
-/// # Errors
-/// An image cannot be had, or this computer has no publisher key that a site accepts.
-pub(super) async fn complete(
-    fleet: &FleetSession<'_>,
-    sites: &[Planned],
-) -> Result<BTreeMap<qb_model::SiteId, Vec<Step>>, CliError> {
-    let has_any = sites.iter().any(|site| !site.plan.unsealed.is_empty());
-    let mut bundles = if has_any { stored(fleet).await? } else { Vec::new() };
-    let (mut parts, mut built) = (BTreeMap::new(), Vec::<(&Arc<Prepared>, FleetBundle)>::new());
-    for site in sites.iter().filter(|site| site.has_part) {
-        let mut steps = site.plan.steps.clone();
-        for Unsealed { step, application, keys, publishers } in &site.plan.unsealed {
-            let own = built.iter().find(|(of, _)| Arc::ptr_eq(of, application)).map(|(_, bundle)| bundle);
-            let known = bundles.iter().find(|it| publishers.contains(&it.publisher) && application.is_in(it));
-            let bundle = match known.or(own).cloned() {
-                Some(bundle) => bundle,
-                None => {
-                    let bundle = Box::pin(application.upload(fleet)).await?;
-                    built.push((application, bundle.clone()));
-                    bundles.push(bundle.clone());
-                    bundle
-                }
-            };
-            if !publishers.contains(&bundle.publisher) {
-                let text = format!(
-                    "Site {} does not accept this computer's publisher key. Nothing was signed.",
-                    site.name
-                );
-                return Err(CliError::refused(text).remedy("name the key under `publishers` in the template"));
-            }
-            steps[*step] = Step::Do(application.action(bundle.digest, site.id, keys)?);
-        }
-        parts.insert(site.id, steps);
-    }
-    Ok(parts)
 }

@@ -4,17 +4,19 @@
 //! |---|---|
 //! | `read` `table` `expand` `manifest` | from files and rows to the description of each site |
 //! | `survey` `open_orders` | what the fleet knows of each site |
-//! | `plan` `settings` `applications` | from description and report to steps |
+//! | `site` `plan` `settings` `applications` `complete` | from description and report to steps |
 //! | `boxes` | the files that the machines of a new site are shipped with |
 
 mod applications;
 mod boxes;
+mod complete;
 mod expand;
 mod manifest;
 mod open_orders;
 mod plan;
 mod read;
 mod settings;
+mod site;
 mod survey;
 mod table;
 
@@ -263,7 +265,7 @@ async fn send(
         labels: site.labels.clone(),
     }));
     lists.iter().try_for_each(|list| fleet.check(list).map(drop))?;
-    let parts = Box::pin(applications::complete(fleet, sites)).await?;
+    let parts = Box::pin(complete::complete(fleet, sites)).await?;
     let boxes = Vec::from_iter(
         sites.iter().filter(|site| !site.plan.changes.is_empty()).flat_map(|site| &site.site_box),
     );

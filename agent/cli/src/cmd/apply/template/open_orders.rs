@@ -8,7 +8,8 @@ use qb_model::fleet::step::Step;
 use qb_model::key::KeyId;
 use qb_model::{Name, SiteId};
 
-use super::plan::{Site, comparable};
+use super::plan::comparable;
+use super::site::Site;
 use crate::cmd::fleet::sign::is_open;
 use crate::error::CliError;
 use crate::fleet::FleetSession;

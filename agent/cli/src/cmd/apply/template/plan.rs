@@ -1,92 +1,28 @@
 //! From the description of a site and its signed report to the steps between them. A report decides which steps are needed;
 //! the values that are signed come from the files.
 
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use qb_model::action::{Action, Label};
 use qb_model::basics::driver::capabilities;
 use qb_model::fields::{Changes, ObjectId, Values};
-use qb_model::fleet::bootstrap::Keys;
 use qb_model::fleet::report::{SiteReport, setting_values};
 use qb_model::fleet::step::Step;
-use qb_model::{Digest, HostName, Name, PublicKey, SiteId, Version};
+use qb_model::{Digest, HostName, Name, PublicKey, Version};
 use qb_orders::site::{Addon, is_application};
-use qb_orders::{Bundle, Catalogue, ErrorKind, Order};
+use qb_orders::{ErrorKind, Order};
 use serde_json::json;
 
-use super::applications::{self, Unsealed, Wanted};
+use super::applications;
 use super::settings::Secrets;
+use super::site::{Plan, Site, Software, Wanted};
 use crate::args::values;
 use crate::cmd::apply::compare::{Change, compare, differing, resolve};
 use crate::cmd::apply::file::SiteFile;
 use crate::cmd::bundle::fleet::plan_error;
 use crate::cmd::cluster::addon::signable_lines;
-use crate::cmd::secret::WithSecret;
 use crate::cmd::work::Work;
 use crate::error::{CliError, Exit};
-
-/// What the plans of all sites choose from.
-pub(super) struct Software {
-    /// The bundles at the relay, each with the key that signed it.
-    pub bundles: Vec<(Bundle, PublicKey)>,
-    /// This computer's publisher keys. The relay's list never makes a publisher trusted.
-    pub own_publishers: BTreeMap<PublicKey, Name>,
-    pub catalogue: Catalogue,
-    /// Checking a channel loads the system's certificates, which would take most of the time for each site.
-    pub channels: RefCell<CheckedChannels>,
-}
-
-/// Channels with their secrets, by name and fields.
-type CheckedChannels = BTreeMap<(String, Values), WithSecret>;
-
-/// What is known of one site.
-pub(super) struct Site<'a> {
-    pub id: SiteId,
-    pub wanted: &'a SiteFile,
-    /// `None` until the site has started.
-    pub report: Option<&'a SiteReport>,
-    /// Its labels in the fleet.
-    pub labels: Values,
-    /// The keys of its bootstrap, while it lacks machines.
-    pub keys: Option<Keys>,
-    /// What its own log says of its machines.
-    pub members: Members,
-}
-
-/// The machines of a site as its signed log shows them. Its report never decides who gets a secret.
-pub(super) enum Members {
-    /// The log was not read. If the site has started and its plan [needs them](Plan::needs_members), that is only a draft.
-    Unread,
-    Verified(Box<qb_orders::Site>),
-    /// They cannot be verified, for the reason in this sentence.
-    Unverified(String),
-}
-
-/// How a site departs from its description.
-#[derive(Default)]
-pub(super) struct Plan {
-    /// What is signed.
-    pub steps: Vec<Step>,
-    /// The same for people, with old and new values.
-    pub changes: Vec<String>,
-    /// Differences that `qb apply` cannot remove.
-    pub conflicts: Vec<String>,
-    /// What the site has beyond its description. It stays.
-    pub extra: Vec<String>,
-    /// Whether targets would keep fewer backups.
-    pub deletes_backups: bool,
-    /// Whether it depends on the site's [`Members`].
-    pub needs_members: bool,
-    /// The applications, until they are planned.
-    pub applications: Vec<Wanted>,
-    /// Their steps.
-    pub unsealed: Vec<Unsealed>,
-    /// The site after the other steps.
-    pub after: qb_orders::Site,
-    /// The publishers that it accepts then.
-    pub publishers: Vec<PublicKey>,
-}
 
 /// Builds the plan of one site.
 pub(super) struct Planner<'a> {

@@ -10,7 +10,8 @@ use qb_model::fleet::report::SiteReport;
 use qb_model::fleet::step::{Choice, Step};
 use qb_orders::Request;
 
-use super::plan::{Members, Planner};
+use super::plan::Planner;
+use super::site::Members;
 use crate::cmd::alert::channel::ChannelArgs;
 use crate::cmd::apply::compare::{Change, Comparison, key};
 use crate::cmd::apply::registries;

@@ -11,7 +11,8 @@ use serde_json::json;
 
 use super::expand::{expand, file_of};
 use super::open_orders::OpenOrder;
-use super::plan::{Members, Site, Software, plan};
+use super::plan::plan;
+use super::site::{Members, Site, Software};
 use super::table;
 use crate::cmd::apply::file::SiteFile;
 
