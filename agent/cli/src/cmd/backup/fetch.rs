@@ -3,42 +3,17 @@
 use std::path::Path;
 
 use qb_model::Name;
-use qb_model::standing::Target;
 use qb_targets::{Listing as Stored, Store, StoredCopy, Version};
 use serde_json::json;
 
 use crate::context::Ctx;
 use crate::error::{CliError, sentence};
 use crate::follow::watch::{Listing, print_once};
-use crate::local::files;
 use crate::out::table::{Column, Table};
 use crate::text::{Clock, bytes, clean, names, plural};
 
-use super::target::PlaceArgs;
+use super::place::{PlaceArgs, open, target};
 use super::{id, secret};
-
-/// Most bytes of a file with certificates or host keys.
-const FILE_BYTES: u64 = 12 * 1024;
-
-/// A target without writers and limits.
-pub(super) fn target(name: Name, place: &PlaceArgs) -> Result<Target, CliError> {
-    let url = match place.address.trim() {
-        path if path.starts_with('/') => {
-            format!("file://{}", path.replace('%', "%25").replace('#', "%23").replace('?', "%3F"))
-        }
-        url => url.to_owned(),
-    };
-    let (region, trust) = (
-        place.region.clone().unwrap_or_default(),
-        files::read_public_lines(place.trust.as_deref(), FILE_BYTES)?,
-    );
-    Ok(Target { name, url, region, trust, kib_per_s: 0, lock_days: 0, writers: Vec::new() })
-}
-
-/// Checks a target's settings.
-pub(super) fn open(target: &Target, secret: &str) -> Result<Store, CliError> {
-    Store::open(target, secret).map_err(|e| CliError::usage(sentence(&e.to_string())))
-}
 
 /// The copy of this name, the newest one of this cluster or site, or the backup of a cluster that an id, `latest` or a time
 /// names. `all` is sorted newest first.

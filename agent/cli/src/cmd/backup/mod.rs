@@ -6,6 +6,7 @@ mod drill;
 mod fetch;
 pub mod id;
 mod list;
+mod place;
 mod s3_keys;
 mod save;
 mod secret;
@@ -24,7 +25,8 @@ use crate::context::Ctx;
 use crate::error::CliError;
 
 use adopt::AdoptArgs;
-use target::{PlaceArgs, ScheduleArgs, TargetCommand};
+use place::PlaceArgs;
+use target::{ScheduleArgs, TargetCommand};
 
 /// The verbs of `qb backup`.
 #[derive(Debug, clap::Subcommand)]

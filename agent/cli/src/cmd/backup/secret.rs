@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use zeroize::Zeroizing;
 
+use super::place::PlaceArgs;
 use super::s3_keys::{self, Choice, Keys, Unreadable};
-use super::target::PlaceArgs;
 use crate::error::CliError;
 use crate::local::files;
 use crate::text::clean;

@@ -1,6 +1,5 @@
 //! `qb backup target` and `qb backup schedule`.
 
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use qb_model::Name;
@@ -19,7 +18,7 @@ use crate::follow::watch::{Listing, print_once};
 use crate::out::paint::Tone;
 use crate::text::{bytes, clean, names, typed_command};
 
-use super::fetch;
+use super::place::{self, PlaceArgs};
 
 /// How long the first copies are waited for, unless `--wait` says otherwise.
 const FIRST_COPY: Duration = Duration::from_secs(120);
@@ -96,25 +95,6 @@ pub struct TargetArgs {
     pub lock_days: Option<u16>,
 }
 
-/// Where a target is, and how to get in.
-#[derive(Debug, clap::Args)]
-pub struct PlaceArgs {
-    /// `https://HOST/BUCKET/FOLDER` for S3, `sftp://USER@HOST/FOLDER`, or a folder such as /mnt/nas/qb
-    pub address: String,
-    /// S3's access key and secret key, or a private SSH key [default: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY]
-    #[arg(long, value_name = "FILE")]
-    pub secret_file: Option<PathBuf>,
-    /// An environment variable with that secret instead
-    #[arg(long, value_name = "NAME", conflicts_with = "secret_file")]
-    pub secret_env: Option<String>,
-    /// The CA certificate of an S3 server, or an SSH server's host keys from ssh-keyscan
-    #[arg(long, value_name = "FILE")]
-    pub trust: Option<PathBuf>,
-    /// The region of the S3 server [default: us-east-1]
-    #[arg(long, value_name = "NAME")]
-    pub region: Option<String>,
-}
-
 /// The action that sets the typed fields of the schedule.
 pub(in crate::cmd) fn schedule_action(args: &ScheduleArgs) -> Result<Action, CliError> {
     let flags = [
@@ -177,14 +157,14 @@ pub(in crate::cmd) async fn set_schedule(session: &mut Session<'_>, action: Acti
 /// The target without writers, not checked yet.
 pub(in crate::cmd) fn settings(args: &TargetArgs) -> Result<Target, CliError> {
     let (kib_per_s, lock_days) = (args.limit.unwrap_or(0), args.lock_days.unwrap_or(0));
-    Ok(Target { kib_per_s, lock_days, ..fetch::target(args.name.clone(), &args.place)? })
+    Ok(Target { kib_per_s, lock_days, ..place::target(args.name.clone(), &args.place)? })
 }
 
 impl TargetArgs {
     /// The checked target with its secret.
     pub(in crate::cmd) fn request(&self) -> Result<WithSecret, CliError> {
         let (target, password) = (settings(self)?, super::secret::for_target(&self.place)?);
-        fetch::open(&target, &password)?;
+        place::open(&target, &password)?;
         Ok(WithSecret::new(Action::BackupTargetSet(target), password, &self.from))
     }
 }

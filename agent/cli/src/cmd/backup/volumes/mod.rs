@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use qb_model::Name;
 use qb_model::action::{Action, VolumeBackups};
 
-use super::target::PlaceArgs;
+use super::place::PlaceArgs;
 use crate::args::values;
 use crate::change::Change;
 use crate::context::Ctx;
