@@ -23,7 +23,8 @@ use crate::local::files;
 use crate::text::clean;
 
 use super::build_args::BuildArgs;
-use super::fleet::{FleetBundle, upload};
+use super::fleet::upload;
+use super::fleet_bundle::FleetBundle;
 use super::keys::{accepted_publisher, signing_key};
 use super::merge::{self, Half};
 use super::release::ADDONS;

@@ -12,7 +12,8 @@ use qb_model::{Digest, Name, Version};
 use qb_release::{Parts, Tree};
 
 use super::addon::cache;
-use super::fleet::{FleetBundle, upload};
+use super::fleet::upload;
+use super::fleet_bundle::FleetBundle;
 use super::keys::accepted_publisher;
 use super::merge::{self, Half};
 use super::{offer, push, release, tree};

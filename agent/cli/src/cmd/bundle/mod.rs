@@ -9,6 +9,7 @@ pub mod download;
 pub mod export;
 pub mod find;
 pub mod fleet;
+pub mod fleet_bundle;
 pub(super) mod keys;
 mod kubeadm;
 pub mod list;

@@ -11,7 +11,7 @@ use qb_model::fleet::summary::SiteInput;
 use qb_model::limits::DAY_MS;
 use qb_model::{Digest, Millis, SiteId};
 
-use super::fleet::FleetBundle;
+use super::fleet_bundle::FleetBundle;
 use crate::cmd::fleet::sign::{is_open, labels, member_report};
 use crate::error::CliError;
 use crate::fleet::FleetSession;

@@ -7,7 +7,8 @@ use qb_model::fleet::step::Step;
 
 use super::site::Unsealed;
 use super::survey::Planned;
-use crate::cmd::bundle::fleet::{FleetBundle, stored};
+use crate::cmd::bundle::fleet::stored;
+use crate::cmd::bundle::fleet_bundle::FleetBundle;
 use crate::cmd::cluster::addon::application::Prepared;
 use crate::error::CliError;
 use crate::fleet::FleetSession;

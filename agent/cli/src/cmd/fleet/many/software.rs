@@ -8,7 +8,8 @@ use qb_model::fleet::selector::Selector;
 use qb_model::fleet::step::Step;
 use qb_model::{Name, PublicKey};
 
-use crate::cmd::bundle::fleet::{FleetBundle, stored};
+use crate::cmd::bundle::fleet::stored;
+use crate::cmd::bundle::fleet_bundle::FleetBundle;
 use crate::cmd::cluster::addon::application::{self, is_application, manifests};
 use crate::cmd::cluster::addon::set::AddonSetArgs;
 use crate::cmd::fleet::addon_secrets::SiteSecrets;

@@ -17,7 +17,7 @@ use qb_model::preflight::bundle::OLDER;
 use qb_model::{Digest, Version};
 use qb_orders::request::UpgradeCluster;
 
-use crate::cmd::bundle::fleet::FleetBundle;
+use crate::cmd::bundle::fleet_bundle::FleetBundle;
 use crate::cmd::fleet::sign::{member_report, site_list};
 use crate::error::CliError;
 

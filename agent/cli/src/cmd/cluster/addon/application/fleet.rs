@@ -22,7 +22,7 @@ use super::manifests::Manifest;
 use super::plan::{self, Earlier};
 use super::render::{Place, Rendered};
 use super::unfinished::{self, Unfinished};
-use crate::cmd::bundle::fleet::FleetBundle;
+use crate::cmd::bundle::fleet_bundle::FleetBundle;
 use crate::cmd::cluster::addon::set::AddonSetArgs;
 use crate::cmd::fleet::addon_secrets::{SiteSecrets, recent};
 use crate::cmd::fleet::sign::{is_fresh, member_report, site_list};

@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 use super::input::Input;
 use super::plan::{self, Earlier};
 use super::render::{Place, Rendered};
-use crate::cmd::bundle::fleet::FleetBundle;
+use crate::cmd::bundle::fleet_bundle::FleetBundle;
 use crate::cmd::cluster_secret::{self, Encrypted, INLINE_BYTES};
 use crate::context::Ctx;
 use crate::error::CliError;

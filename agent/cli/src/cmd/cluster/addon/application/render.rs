@@ -18,7 +18,7 @@ use super::live::Api;
 use super::markers::Calls;
 use super::{manifests, memory, recipe};
 use crate::cmd::bundle::application::Payload;
-use crate::cmd::bundle::fleet::FleetBundle;
+use crate::cmd::bundle::fleet_bundle::FleetBundle;
 use crate::context::Ctx;
 use crate::error::CliError;
 use crate::text::{clean, names};
