@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::images::is_image;
+use super::image_names::is_image;
 
 /// Adds the likely images below a value, which is the field `key` or an element of it.
 pub(super) fn find(key: &str, value: &Value, found: &mut BTreeSet<String>) {

@@ -13,7 +13,7 @@
 //! | `render.rs`, `kinds.rs`, `live.rs` | rendering for what a cluster has |
 //! | `generated.rs` | passwords and certificates that a chart generates |
 //! | `markers.rs`, `recipe.rs` | the same for many sites, each of which makes its own |
-//! | `images.rs`, `mentions.rs` | the images that objects name, and what only looks like one |
+//! | `images.rs`, `mentions.rs`, `image_names.rs` | the images that objects name, and what only looks like one |
 //! | `capabilities.rs` | keeps a chart from seeing APIs that its cluster lacks |
 //! | `memory.rs` | the values that the portal's form starts with |
 //! | `difference.rs`, `plan.rs` | what changes |
@@ -27,6 +27,7 @@ pub(in crate::cmd) mod command;
 mod difference;
 pub(in crate::cmd) mod fleet;
 mod generated;
+mod image_names;
 mod images;
 mod input;
 mod kinds;
