@@ -9,12 +9,11 @@ use qb_drivers::yaml::{self, Dialect};
 use qb_model::{Name, Version};
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
-use tokio::process::Command;
 
 use super::args::ApplicationArgs;
 use super::capabilities;
 use super::markers::{self, Calls};
-use super::programs::{self, OUTPUT_BYTES, Output};
+use super::programs::{OUTPUT_BYTES, Output, helm, run_helm};
 use super::values::Values;
 use crate::args::mirror::MirrorArgs;
 use crate::context::Ctx;
@@ -66,27 +65,8 @@ pub(super) struct Release<'a> {
     pub markers: Option<Calls>,
 }
 
-/// The program that the variable HELM names, else the one in the PATH. No setting of the user's can lead it to a cluster.
-pub(super) fn helm(kubeconfig: &Path) -> Command {
-    let mut command =
-        Command::new(std::env::var_os("HELM").filter(|it| !it.is_empty()).unwrap_or("helm".into()));
-    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("HELM_KUBE")) {
-        command.env_remove(name);
-    }
-    // Debugging prints the rendered Secrets.
-    command.env_remove("HELM_DEBUG").env("KUBECONFIG", kubeconfig);
-    command
-}
-
-pub(super) async fn run(command: &mut Command, input: &str) -> Result<Output, CliError> {
-    programs::run(command, input.as_bytes()).await.map_err(|e| {
-        CliError::failed(format!("A chart is rendered by helm on this computer, which cannot be run: {e}."))
-            .remedy("install Helm 3.13 or newer, or set HELM=/path/to/helm; the site needs none")
-    })
-}
-
 async fn helm_major(kubeconfig: &Path) -> Result<u32, CliError> {
-    let printed = run(helm(kubeconfig).args(["version", "--template={{.Version}}"]), "").await?.stdout;
+    let printed = run_helm(helm(kubeconfig).args(["version", "--template={{.Version}}"]), "").await?.stdout;
     let mut numbers = printed.trim().trim_start_matches('v').split('.').map(|number| number.parse().ok());
     let oldest = if rest::allowed_hosts().is_some() { OLDEST_HELM_FOR_SERVER } else { OLDEST_HELM };
     match numbers.next().flatten().zip(numbers.next().flatten()) {
@@ -162,7 +142,7 @@ async fn download(
             command.arg("--ca-file").arg(file);
         }
     }
-    let output = run(command.args(["--", reference]), "").await?;
+    let output = run_helm(command.args(["--", reference]), "").await?;
     if output.has_succeeded {
         return Ok(());
     }
@@ -299,7 +279,7 @@ impl Chart {
             command.arg(format!("--kube-version={}", release.kubernetes));
             command.args(release.api_versions.iter().map(|api| format!("--api-versions={api}")));
         }
-        let mut output = run(&mut command, &self.values.to_json()).await?;
+        let mut output = run_helm(&mut command, &self.values.to_json()).await?;
         output.messages.iter_mut().for_each(|line| *line = self.values.hide_in(std::mem::take(line)));
         if output.has_succeeded {
             return Ok(output);

@@ -1,10 +1,13 @@
 //! Runs `helm` and `kustomize` of this computer.
 
 use std::io;
+use std::path::Path;
 use std::process::Stdio;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::Command;
+
+use crate::error::CliError;
 
 /// Most bytes that a program may print: YAML is longer than the JSON in a bundle.
 pub(super) const OUTPUT_BYTES: u64 = 2 * qb_drivers::addon_sets::application::OBJECTS_BYTES as u64;
@@ -61,4 +64,23 @@ impl Output {
         let text = Vec::from_iter(lines.map(String::as_str)).join(" ");
         text.trim_start_matches("Error: ").trim_end_matches('.').to_owned()
     }
+}
+
+/// The program that the variable HELM names, else the one in the PATH. No setting of the user's can lead it to a cluster.
+pub(super) fn helm(kubeconfig: &Path) -> Command {
+    let mut command =
+        Command::new(std::env::var_os("HELM").filter(|it| !it.is_empty()).unwrap_or("helm".into()));
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("HELM_KUBE")) {
+        command.env_remove(name);
+    }
+    // Debugging prints the rendered Secrets.
+    command.env_remove("HELM_DEBUG").env("KUBECONFIG", kubeconfig);
+    command
+}
+
+pub(super) async fn run_helm(command: &mut Command, input: &str) -> Result<Output, CliError> {
+    run(command, input.as_bytes()).await.map_err(|e| {
+        CliError::failed(format!("A chart is rendered by helm on this computer, which cannot be run: {e}."))
+            .remedy("install Helm 3.13 or newer, or set HELM=/path/to/helm; the site needs none")
+    })
 }

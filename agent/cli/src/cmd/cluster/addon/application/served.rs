@@ -10,7 +10,7 @@ use qb_fetch::{FetchError, Fetcher, HostPattern, ImageName, Options};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::chart::{helm, run};
+use super::programs::{helm, run_helm};
 use crate::error::CliError;
 use crate::local::files;
 use crate::text::clean;
@@ -62,7 +62,7 @@ impl Download<'_> {
         let mut command = helm(&self.folder.join("no-kubeconfig"));
         command.args(["search", "repo", "--output=json", "--repository-config"]).arg(config);
         command.arg("--repository-cache").arg(self.folder);
-        let output = run(command.args(wanted.map(|range| format!("--version={range}"))), "").await?;
+        let output = run_helm(command.args(wanted.map(|range| format!("--version={range}"))), "").await?;
         let found: Vec<Entry> = serde_json::from_str(&output.stdout).unwrap_or_default();
         found.into_iter().next().map(|entry| entry.version).ok_or_else(|| {
             match (output.has_succeeded, wanted) {
@@ -133,7 +133,7 @@ pub(super) async fn download(
     let mut options = Options { hosts: Some(hosts), ..Options::new(scratch.path().join("store")) };
     // The file of `helm registry login` has the format of docker's.
     let logins =
-        run(helm(&folder.join("no-kubeconfig")).args(["env", "HELM_REGISTRY_CONFIG"]), "").await?.stdout;
+        run_helm(helm(&folder.join("no-kubeconfig")).args(["env", "HELM_REGISTRY_CONFIG"]), "").await?.stdout;
     let logins = Some(logins.trim().to_owned()).filter(|path| Path::new(path).is_file());
     options.env = Box::new(move |name| {
         logins.clone().filter(|_| name == "REGISTRY_AUTH_FILE").or_else(|| std::env::var(name).ok())
