@@ -5,11 +5,11 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use qb_drivers::addon_sets::application::Contents;
 use serde_json::{Value, json};
 
 use super::args::ApplicationArgs;
 use super::input::{Input, Source};
-use super::render::Rendered;
 use super::values::{SECRET_CHARS, Values};
 use crate::context::Ctx;
 use crate::local::files;
@@ -62,9 +62,9 @@ fn further_flags(args: &ApplicationArgs) -> Vec<&'static str> {
 }
 
 /// Stores where a chart is from, and its values without secrets. A failure is only reported: the form then asks for all.
-pub(super) fn remember(ctx: &Ctx, input: &Input, rendered: &Rendered) {
+pub(super) fn remember(ctx: &Ctx, input: &Input, contents: &Contents, fingerprint: &str) {
     let Source::Chart(chart) = &input.source else { return };
-    let (args, contents) = (&input.args, &rendered.contents);
+    let args = &input.args;
     let (values, withheld) = split(&chart.values, &contents.objects, &contents.secrets);
     let repo = args.repo.as_deref().filter(|url| is_plain_url(url));
     let reference = args.chart.as_deref().filter(|name| repo.is_some() || is_plain_url(name));
@@ -72,7 +72,7 @@ pub(super) fn remember(ctx: &Ctx, input: &Input, rendered: &Rendered) {
         "chart": reference, "repo": repo, "allow_unverified_images": input.mirror.allow_unverified_images,
         "values": values, "withheld": withheld, "flags": further_flags(args),
     });
-    let path = ctx.paths.chart(&rendered.fingerprint);
+    let path = ctx.paths.chart(fingerprint);
     if let Err(error) = files::write(&path, memory.to_string().as_bytes(), 0o600, false) {
         ctx.out.hint(&format!("The portal will not show the values of this chart. {error}"));
     }

@@ -223,7 +223,7 @@ impl Input {
         let version = self.version(&fingerprint)?;
         let rendered = Rendered { contents, images, generated, fingerprint, version };
         if ctx.globals.plan.is_none() {
-            memory::remember(ctx, self, &rendered);
+            memory::remember(ctx, self, &rendered.contents, &rendered.fingerprint);
         }
         Ok(rendered)
     }
