@@ -12,7 +12,7 @@ use qb_orders::request::SetAddon;
 use qb_orders::{Site, Software};
 use qb_portal::view::{AddonView, BundleView, ClusterView};
 
-use super::application::ApplicationArgs;
+use super::application::args::ApplicationArgs;
 use crate::args::mirror::MirrorArgs;
 use crate::args::values;
 use crate::cmd::bundle::addon::{Known, catalogue, unknown};

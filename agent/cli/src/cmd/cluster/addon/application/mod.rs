@@ -20,7 +20,7 @@
 //! | `site.rs`, `fleet.rs`, `prepared.rs` | the order for one site, for many, and for those of a template |
 //! | `unfinished.rs` | orders of the fleet that the reports of its sites do not show yet |
 
-mod args;
+pub mod args;
 mod capabilities;
 mod chart;
 pub(in crate::cmd) mod command;
@@ -46,7 +46,6 @@ mod site;
 mod unfinished;
 mod values;
 
-pub use args::ApplicationArgs;
 pub(in crate::cmd) use chart::is_path;
 pub(in crate::cmd) use input::Input;
 pub(in crate::cmd) use prepared::Prepared;
