@@ -177,6 +177,11 @@ pub fn public_key(text: &str) -> Result<qb_model::PublicKey, qb_model::IdError> 
     bare.trim_end_matches('=').replace('+', "-").replace('/', "_").parse()
 }
 
+/// A duration in milliseconds, or the most that fit.
+pub(crate) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,8 +8,7 @@ use qb_model::fleet::entry::{Binding, Body, Change, site_name};
 use qb_model::words::fingerprint;
 use serde_json::json;
 
-use super::sign::millis;
-use crate::args::values;
+use crate::args::values::{self, millis};
 use crate::change::confirm::Confirm;
 use crate::cmd::admin::public_key::PersonKey;
 use crate::cmd::admin::{ClassArg, RoleArg, change};

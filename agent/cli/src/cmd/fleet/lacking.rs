@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use qb_client::fleet::select::{member_report, site_list};
 use qb_model::Name;
 use qb_model::fleet::log::FleetLog;
 use qb_model::fleet::report::SiteReport;
@@ -12,7 +13,6 @@ use qb_model::fleet::summary::SiteInput;
 use qb_orders::FleetPlan;
 use qb_orders::reports::settled;
 
-use super::sign::{member_report, site_list};
 use crate::error::CliError;
 use crate::fleet::FleetSession;
 use crate::text::{clean, names, now};

@@ -1,7 +1,6 @@
 //! The path of every change of a fleet: sites and waves, `--plan`, confirmation, append.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use qb_client::fleet::NewOrder;
 pub(super) use qb_client::fleet::ORDER_LIFE_MS;
@@ -27,10 +26,6 @@ use crate::text::{begins, clean, plural, typed_command};
 
 /// How many different steps of single sites a short plan lists.
 const SHOWN_STEPS: usize = 10;
-
-pub(super) fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
-}
 
 fn site_name(log: &FleetLog, site: &SiteId) -> String {
     log.sites().get(site).map_or_else(|| site.short(), |listed| listed.name.to_string())

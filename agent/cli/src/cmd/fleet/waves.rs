@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use qb_client::fleet::select::site_list;
 use qb_drivers::addon_sets::Choice;
 use qb_model::SiteId;
 use qb_model::care::SITE_WINDOW;
@@ -12,7 +13,7 @@ use qb_model::fleet::summary::SiteInput;
 pub(super) use qb_model::fleet::waves::signers;
 use qb_model::fleet::waves::{Ranking, Waves};
 
-use super::sign::{millis, site_list};
+use crate::args::values::millis;
 use crate::error::{CliError, sentence};
 use crate::fleet::FleetSession;
 use crate::text::now;
