@@ -10,6 +10,7 @@
 //! | `waves` | which site is in which wave |
 //! | `follow` | prints what sites have signed about an entry |
 //! | `accounts` | the sites' own admins that a removal leaves |
+//! | `other_relay` | points this computer at another relay |
 //! | `upload` | brings a relay the log and parts that it lacks |
 //!
 //! The other files are verbs.
@@ -29,6 +30,7 @@ mod lock;
 pub(super) mod many;
 mod membership;
 pub(super) mod order;
+mod other_relay;
 mod recovery;
 mod relocate;
 mod repair;

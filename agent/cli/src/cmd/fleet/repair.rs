@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::progress::pause;
 use super::sign::{is_open, member_report, site_list};
-use super::{audit, relocate, upload};
+use super::{audit, other_relay, upload};
 use crate::args::values;
 use crate::cmd::relay::connect::fetch_key;
 use crate::context::Ctx;
@@ -57,7 +57,7 @@ pub(super) async fn run(ctx: &Ctx, args: RepairArgs) -> Result<(), CliError> {
         add_saved(ctx, &old, &mut live, &audit::read(path)?)?;
     }
     let config = match args.relay.zip(args.relay_key) {
-        Some(relay) => relocate::config_at(ctx, &old, relay, args.org).await?,
+        Some(relay) => other_relay::config_at(ctx, &old, relay, args.org).await?,
         None => check_key(ctx, &old).await.map(|()| old.clone())?,
     };
     let key = ctx.open_fleet_key(ctx.globals.key.as_ref().unwrap_or(&old.key))?;
@@ -77,7 +77,7 @@ pub(super) async fn run(ctx: &Ctx, args: RepairArgs) -> Result<(), CliError> {
         ));
     }
     if fleet.config != old {
-        relocate::switch(&fleet, &old.relay)?;
+        other_relay::switch(&fleet, &old.relay)?;
     }
     // A recovery key cannot read reports.
     if fleet.author().is_err() {

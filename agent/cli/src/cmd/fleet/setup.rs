@@ -11,6 +11,7 @@ use qb_portal::paths;
 use qb_portal::view::{FleetRegistration, FleetView};
 use serde_json::json;
 
+use super::other_relay;
 use crate::args::values;
 use crate::change::confirm::{self, Confirm};
 use crate::client::Client;
@@ -268,7 +269,7 @@ async fn add(ctx: &Ctx, args: &UseArgs, url: &RelayUrl) -> Result<FleetConfig, C
         true => Box::pin(fleet.start(start)).await?,
         false => fleet.refresh().await?,
     }
-    old_relay.map_or(Ok(()), |old| super::relocate::replace_doors(&fleet, &old))?;
+    old_relay.map_or(Ok(()), |old| other_relay::replace_doors(&fleet, &old))?;
     Ok(fleet.config.clone())
 }
 
