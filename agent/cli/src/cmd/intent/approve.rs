@@ -14,7 +14,8 @@ use crate::proof::attestation;
 use crate::proof::verified::Need;
 use crate::sentence::{self, Hosts};
 
-use super::find::{find_pending, parse, read_envelope, resolve};
+use super::envelope::parse;
+use super::find::{find_pending, read_envelope, resolve};
 use super::proposals;
 
 /// Runs the command.

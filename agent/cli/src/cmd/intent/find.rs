@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use qb_model::Digest;
-use qb_model::dsse::Purpose;
 use qb_model::envelope::Envelope;
 use qb_model::intent::Intent;
 use qb_model::judgement::proposals::Status;
@@ -11,11 +10,12 @@ use qb_portal::paths;
 use qb_portal::view::IntentView;
 
 use crate::context::session::Session;
-use crate::error::{CliError, sentence};
+use crate::error::CliError;
 use crate::local::files;
 use crate::proof::audit;
 use crate::text::{begins, clean, plural};
 
+use super::envelope::parse;
 use super::proposals;
 
 /// Longest signed intent in bytes.
@@ -64,17 +64,6 @@ async fn verified(session: &Session<'_>, view: IntentView) -> Result<IntentView,
     let mut views = vec![session.verified_view(view).await?];
     proposals::complete(session, &mut views).await;
     Ok(views.swap_remove(0))
-}
-
-/// Parses a signed intent. Its signatures are not checked.
-pub(super) fn parse(bytes: &[u8]) -> Result<(Envelope, Intent), CliError> {
-    let wrong = |e: &dyn std::fmt::Display| CliError::usage(sentence(&e.to_string()));
-    let envelope = Envelope::parse(bytes).map_err(|e| wrong(&e))?;
-    if envelope.purpose() != Purpose::Intent {
-        return Err(CliError::usage(format!("The file contains {}, not an intent.", envelope.purpose())));
-    }
-    let intent = Intent::parse(envelope.payload()).map_err(|e| wrong(&e))?;
-    Ok((envelope, intent))
 }
 
 /// The one intent among these whose own id or digest begins with the text.

@@ -1,6 +1,7 @@
 //! `qb intent`.
 
 pub mod approve;
+mod envelope;
 pub mod find;
 pub mod list;
 mod proposals;

@@ -5,7 +5,7 @@ use qb_model::judgement::proposals::{Proposal, Status, cited_by};
 use qb_model::{Digest, Name, words};
 use qb_portal::view::{IntentState, IntentView};
 
-use super::find::parse;
+use super::envelope::parse;
 use crate::change::proposer::{of_proposal, refusal};
 use crate::change::{Change, review};
 use crate::context::session::Session;
