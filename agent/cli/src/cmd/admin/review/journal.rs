@@ -12,7 +12,7 @@ use qb_model::sentence;
 use qb_model::sso::{Credential, Person};
 use qb_model::trust::{TrustState, retrace};
 
-use super::findings::{Decision, Finding, Scope};
+use super::item::{Decision, Finding, Scope};
 use super::sso;
 use super::trust::{beginning, invalid, item_name, signed_order};
 use crate::error::CliError;

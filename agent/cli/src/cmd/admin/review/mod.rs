@@ -1,6 +1,7 @@
 //! `qb admin review` and `qb admin revert`: what a stolen key left behind.
 
 mod findings;
+mod item;
 mod journal;
 pub(in crate::cmd) mod portal;
 pub mod revert;
@@ -29,7 +30,8 @@ use crate::proof::verified::Snapshot;
 use crate::sentence::short_key;
 use crate::text::{clean, plural};
 
-use findings::{Decision, Finding, Review, Scope};
+use findings::Review;
+use item::{Decision, Finding, Scope};
 
 /// Which changes are reviewed.
 #[derive(Debug, Default, clap::Args)]

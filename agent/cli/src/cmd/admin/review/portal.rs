@@ -8,7 +8,8 @@ use qb_model::trust::{TrustState, retrace};
 use qb_model::{Millis, PublicKey};
 use serde::Serialize;
 
-use super::findings::{Review, Scope};
+use super::findings::Review;
+use super::item::Scope;
 use super::trust::{beginning, invalid};
 use super::{Report, Row, logins};
 use crate::cmd::recovery::locking::SigningKey;

@@ -6,7 +6,8 @@ use qb_model::envelope::Envelope;
 use qb_model::fields;
 use qb_model::intent::Intent;
 
-use super::findings::{Decision, Review, Scope, selects};
+use super::findings::Review;
+use super::item::{Decision, Scope, selects};
 use super::{Report, ReviewArgs, is_reviewed, settings};
 use crate::change::Change;
 use crate::change::confirm::Confirm;

@@ -8,7 +8,7 @@ use qb_model::fields::{self, Changes, ObjectId, Reversal};
 use qb_model::proofs::verified::{Origin, VerifiedObject, VerifiedSite};
 use qb_model::{Name, NodeId, sentence};
 
-use super::findings::{Decision, Finding, Scope};
+use super::item::{Decision, Finding, Scope};
 
 pub(super) fn findings(site: &VerifiedSite, scope: &Scope) -> Vec<Finding> {
     let objects = site.objects.iter().filter(|(id, _)| **id != ObjectId::Policy);

@@ -5,7 +5,7 @@ use qb_model::action::{Action, SsoProvider};
 use qb_model::sso::Person;
 use qb_model::trust::TrustState;
 
-use super::findings::{Decision, carry_field as field};
+use super::item::{Decision, carry_field as field};
 
 /// The name of the item.
 pub(super) const ITEM: &str = "sso";

@@ -13,8 +13,8 @@ use qb_model::proofs::verified::{Origin, SignedOrder, VerifiedSite};
 use qb_model::trust::{TrustState, retrace};
 use qb_model::{Millis, Name, PublicKey, sentence};
 
-use super::findings::{Decision, Finding, Scope, carry_field as field};
-use super::sso;
+use super::item::{Decision, Finding, Scope, carry_field as field};
+use super::{item, sso};
 use crate::error::CliError;
 use crate::sentence::short_key;
 
@@ -82,7 +82,7 @@ pub(super) fn findings(site: &VerifiedSite, scope: &mut Scope) -> Result<Vec<Fin
             changed.remove("recovery");
             for (name, owner) in trust.admins().iter().filter(|(_, admin)| admin.role == Role::Owner) {
                 let own = ["admin", "key", "role"].map(|kind| format!("{kind}/{name}"));
-                changed.retain(|item, _| !own.iter().any(|own| super::findings::selects(own, item)));
+                changed.retain(|item, _| !own.iter().any(|own| item::selects(own, item)));
                 scope.keys.retain(|key| !owner.keys.contains_key(key) || site.trust.is_compromised(key));
             }
         }
