@@ -13,10 +13,10 @@ use zeroize::{Zeroize, ZeroizeOnDrop};
 use crate::context::session::Session;
 use crate::context::{Ctx, CurrentSite};
 use crate::error::CliError;
-use crate::local::sso::SsoLogin;
-use crate::local::{files, sso};
+use crate::local::files;
 use crate::text::now;
 
+use super::target::login;
 use super::tunnel;
 
 /// A certificate is renewed if it expires sooner, in milliseconds, since kubectl may use it for a while.
@@ -51,13 +51,6 @@ impl std::fmt::Debug for Credential {
 /// The cache file for a cluster.
 pub fn cache_path(ctx: &Ctx, current: &CurrentSite, cluster: &Name, key: &Name) -> PathBuf {
     ctx.paths.runtime().join(format!("credential-{}-{cluster}-{key}.json", current.config.id))
-}
-
-/// The login of `qb login` that signs for a site; none if a key does, or nothing.
-pub(super) fn login(ctx: &Ctx, current: &CurrentSite) -> Option<SsoLogin> {
-    // Whatever needs the key reports these errors.
-    ctx.key_name(current).ok().filter(|name| ctx.means_login(name))?;
-    sso::of_site(&ctx.paths, current.config.id).ok()?
 }
 
 impl Credential {

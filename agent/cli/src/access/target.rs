@@ -9,7 +9,9 @@ use qb_portal::paths;
 use qb_portal::view::{AccessView, ClusterAccessView};
 
 use crate::context::session::Session;
+use crate::context::{Ctx, CurrentSite};
 use crate::error::CliError;
+use crate::local::sso::{self, SsoLogin};
 use crate::text::clean;
 
 use super::admissions;
@@ -85,10 +87,17 @@ fn granted<'a>(view: &'a AccessView, cluster: &Name) -> Result<&'a ClusterAccess
     })
 }
 
+/// The login of `qb login` that signs for a site; none if a key does, or nothing.
+pub(super) fn login(ctx: &Ctx, current: &CurrentSite) -> Option<SsoLogin> {
+    // Whatever needs the key reports these errors.
+    ctx.key_name(current).ok().filter(|name| ctx.means_login(name))?;
+    sso::of_site(&ctx.paths, current.config.id).ok()?
+}
+
 /// The view of a person without a role at the site; none for everybody else. Admins' keys never request it, so no door can
 /// make them do without the site's log.
 async fn limited_view(session: &Session<'_>) -> Result<Option<AccessView>, CliError> {
-    let Some(login) = super::credential::login(session.ctx, &session.site) else { return Ok(None) };
+    let Some(login) = login(session.ctx, &session.site) else { return Ok(None) };
     let path = paths::access(&session.api.site);
     let view: AccessView = session.api.client.get_bounded(&path, ATTESTATION_BYTES).await?;
     // With a login for several sites, the stored role may be that of another one.
