@@ -8,6 +8,7 @@ use qb_portal::error::shown;
 use qb_portal::view::Problem;
 use serde_json::{Map, Value};
 
+use super::bad_field::invalid;
 use super::routes::{Kind, ROUTES, Route};
 use super::{site_file, sources};
 use crate::args::values;
@@ -81,13 +82,6 @@ pub(super) fn all(mut root: clap::Command) -> Result<Vec<Endpoint>, CliError> {
     let unknown =
         |route: &Route| CliError::failed(format!("The route {} does not fit its command.", route.id));
     ROUTES.iter().map(|route| Endpoint::new(&root, *route).ok_or_else(|| unknown(route))).collect()
-}
-
-/// An error about one field. It never quotes the value, which may be secret.
-pub(super) fn invalid(field: &str, why: &str) -> Problem {
-    let detail = format!("The field {} {why}.", shown(field));
-    let remedy = "GET /v1/openapi.json describes all fields";
-    Problem::new("bad_field", axum::http::StatusCode::BAD_REQUEST, "Bad request", detail, remedy)
 }
 
 impl Call {

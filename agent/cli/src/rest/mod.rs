@@ -5,6 +5,7 @@
 //!                                                      └─ change ─> operations > child > operation
 //! ```
 
+mod bad_field;
 mod child;
 mod endpoint;
 mod kubeconfig;
@@ -38,8 +39,9 @@ use zeroize::Zeroizing;
 use crate::args::values;
 use crate::error::CliError;
 
+use bad_field::invalid;
 pub use child::{Program, allowed_hosts};
-use endpoint::{Endpoint, invalid};
+use endpoint::Endpoint;
 use operations::Operations;
 use routes::{Kind, Route};
 

@@ -6,7 +6,7 @@ use qb_portal::Answer;
 use qb_portal::view::Problem;
 use serde_json::Value;
 
-use super::endpoint::invalid;
+use super::bad_field::invalid;
 use super::sources::{ADDRESSES, check_address, check_chart};
 
 /// What a field may hold.
