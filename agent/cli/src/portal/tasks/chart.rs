@@ -6,7 +6,7 @@ use qb_model::Name;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::request::Line;
+use super::line::Line;
 use crate::change::confirm::Confirm;
 use crate::context::Ctx;
 use crate::error::CliError;

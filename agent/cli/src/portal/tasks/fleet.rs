@@ -4,11 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use qb_model::words::fingerprint;
-use qb_model::{Digest, Name};
-use serde::Deserialize;
 
 use super::command::execute;
-use super::request::{Line, NewRelay};
+use super::line::Line;
+use super::request::{NewFleet, Source};
 use crate::change::confirm::Confirm;
 use crate::context::Ctx;
 use crate::error::CliError;
@@ -16,23 +15,6 @@ use crate::local::fleets;
 use crate::portal::Portal;
 use crate::portal::sites::open_fleet;
 use crate::text::clean;
-
-/// The rules of [`super::request`] apply.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct NewFleet {
-    relay: NewRelay,
-    /// A key of this computer; by default the one that the command chooses.
-    key: Option<Name>,
-    fleet: Source,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields)]
-enum Source {
-    Create { name: Name, org: Name, admin: Name },
-    Add { id: Digest },
-}
 
 /// Asks, runs `qb fleet create` or `qb fleet use`, and adds the fleet to the portal.
 pub(super) async fn set_up(portal: &Portal, mut ctx: Ctx, new: &NewFleet) -> Result<(), CliError> {

@@ -9,8 +9,10 @@
 
 mod chart;
 mod command;
+mod dispatch;
 pub(super) mod files;
 mod fleet;
+mod line;
 mod operate;
 mod operation;
 mod request;
@@ -197,7 +199,7 @@ pub(super) async fn start(State(portal): State<Arc<Portal>>, request: Request) -
     tokio::spawn(async move {
         let shared = Arc::clone(&portal);
         let result =
-            on_thread(move || async move { command::perform(&shared, task, &transcript).await }).await;
+            on_thread(move || async move { dispatch::perform(&shared, task, &transcript).await }).await;
         portal.tasks.finish(result, turn);
     });
     Ok(Json(record))
@@ -214,7 +216,7 @@ pub(super) async fn query(State(portal): State<Arc<Portal>>, request: Request) -
     let permit = Arc::clone(&portal.tasks.queries).acquire_owned().await;
     let answer = on_thread(move || async move {
         let _permit = permit;
-        command::answer(&portal, query).await
+        dispatch::answer(&portal, query).await
     });
     answer.await.map(Json).map_err(as_problem)
 }

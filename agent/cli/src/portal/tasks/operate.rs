@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use super::command::{at_fleet, at_site, collect, execute};
 use super::files;
+use super::line::Line;
 use super::operation::Operation;
-use super::request::Line;
 use crate::args::Output;
 use crate::change::confirm::Confirm;
 use crate::cmd::bundle::{addon, offer};

@@ -7,7 +7,7 @@ use qb_model::{Digest, Name, PublicKey, SiteId, Version};
 use serde::Deserialize;
 
 use super::chart::ChartRequest;
-use super::request::Line;
+use super::line::Line;
 use crate::door::{Door, RelayUrl};
 use crate::sentence::{class_word, role};
 

@@ -7,12 +7,11 @@ use std::net::IpAddr;
 
 use qb_drivers::options::OPTIONS;
 use qb_model::settings::Subnet;
-use qb_model::words::fingerprint;
 use qb_model::{Digest, Name, NodeId, PublicKey, SiteId, Version};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
-use super::fleet::NewFleet;
+use super::line::Line;
 use super::operation::Operation;
 use crate::door::RelayUrl;
 
@@ -123,6 +122,22 @@ pub(super) struct NewSite {
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
+pub(super) struct NewFleet {
+    pub(super) relay: NewRelay,
+    /// A key of this computer; by default the one that the command chooses.
+    pub(super) key: Option<Name>,
+    pub(super) fleet: Source,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub(super) enum Source {
+    Create { name: Name, org: Name, admin: Name },
+    Add { id: Digest },
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(super) struct NewRelay {
     pub(super) url: RelayUrl,
     pub(super) key: PublicKey,
@@ -187,36 +202,6 @@ pub(super) enum Control {
     Pause {},
     Resume { max_failures: Option<u32> },
     Withdraw {},
-}
-
-/// The arguments of a command, without `qb`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Line(pub(super) Vec<String>);
-
-impl Line {
-    /// `command` holds nouns and verb, separated by spaces.
-    pub(super) fn of(command: &'static str) -> Self {
-        Self(command.split(' ').map(str::to_owned).collect())
-    }
-
-    pub(super) fn with(mut self, word: impl std::fmt::Display) -> Self {
-        self.0.push(word.to_string());
-        self
-    }
-
-    /// Adds the flag once for each value.
-    pub(super) fn flag(self, name: &str, values: impl IntoIterator<Item = impl std::fmt::Display>) -> Self {
-        values.into_iter().fold(self, |line, value| line.with(format_args!("--{name}={value}")))
-    }
-
-    pub(super) fn switch(self, name: &str, is_on: bool) -> Self {
-        if is_on { self.with(format_args!("--{name}")) } else { self }
-    }
-
-    /// Names the machines by fingerprint, so that no door can substitute another.
-    pub(super) fn authorize(nodes: &[NodeId]) -> Self {
-        nodes.iter().fold(Self::of("node authorize"), |line, node| line.with(fingerprint(&node.0)))
-    }
 }
 
 impl NewCluster {
