@@ -9,7 +9,7 @@ use qb_model::action::NodeRole;
 use qb_portal::view::{ClusterView, NodeView};
 
 use crate::args::filter::FilterArgs;
-use crate::args::values::life;
+use crate::args::values::{life, millis};
 use crate::error::CliError;
 use crate::text::{clean, nearest, now, plural};
 
@@ -207,7 +207,7 @@ fn term<T>(fields: &'static [Field<T>], text: &str) -> Result<Term<T>, CliError>
             return Ok(Term::Field(field, Test::Is(all)));
         }
         Kind::Number => value.trim_end_matches('%').parse::<f64>().ok().filter(|n| n.is_finite()),
-        Kind::Time => life(value).ok().map(|d| float(u64::try_from(d.as_millis()).unwrap_or(u64::MAX))),
+        Kind::Time => life(value).ok().map(|d| float(millis(d))),
     };
     let rule = if field.kind == Kind::Time { "a time as 90s, 10m or 2h" } else { "a number" };
     let number = number.ok_or_else(|| wrong(rule))?;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use console::Term;
 use tokio::time::Instant;
 
+use crate::args::values::millis;
 use crate::text::elapsed;
 
 use super::Out;
@@ -33,7 +34,7 @@ impl StatusLine {
 
     /// For how long the step has run, such as `2 min 5 s`.
     pub(crate) fn elapsed(&self) -> String {
-        elapsed(u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(u64::MAX))
+        elapsed(millis(self.begun.elapsed()))
     }
 
     /// Whether [`Self::show`] would show something now.

@@ -108,7 +108,7 @@ pub(in crate::cmd) fn key_of(name: &Name, admin: &Admin, text: &str) -> Result<P
 pub fn change(verb: AdminCommand, admins: &BTreeMap<Name, Admin>) -> Result<Change, CliError> {
     let at = |name: &Name| known(admins, name).map(|_| ObjectRef::Admin(name.clone()));
     let new_key = |key: PublicKey, class: KeyClass, life: Option<Duration>| {
-        let life = life.map(|life| u64::try_from(life.as_millis()).unwrap_or(u64::MAX));
+        let life = life.map(values::millis);
         NewKey { key, class, expires_ms: life.map(|ms| now().plus(ms)) }
     };
     let ends = |life: Option<Duration>| {

@@ -14,7 +14,7 @@ use qb_portal::limits::JOIN_LINK_MS;
 use qb_portal::paths;
 use qb_portal::view::{InviteRequest, JoinKeyClass, JoinLinkView, JoinRequestView};
 
-use crate::args::values;
+use crate::args::values::{self, millis};
 use crate::change::Change;
 use crate::context::Ctx;
 use crate::context::session::Session;
@@ -82,10 +82,6 @@ pub struct ConfirmArgs {
 fn link_life(text: &str) -> Result<u64, String> {
     let life = values::life(text).ok().map(millis).filter(|life| JOIN_LINK_MS.contains(life));
     life.ok_or_else(|| "give a time from 1m to 7d".to_owned())
-}
-
-fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Runs a verb. A link and its requests belong to one door. A relay comes first, since people reach it from anywhere.

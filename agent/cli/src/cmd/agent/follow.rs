@@ -6,6 +6,7 @@ use std::time::Duration;
 use qb_portal::view::{AgentUpgradeState, AgentUpgradeView, IntentView, NodeView};
 use tokio::time::Instant;
 
+use crate::args::values::millis;
 use crate::context::Ctx;
 use crate::context::session::Session;
 use crate::error::CliError;
@@ -154,7 +155,7 @@ async fn fetch(session: &Session<'_>) -> Result<(Option<AgentUpgradeView>, Vec<N
 
 /// The error when the time to wait is over.
 pub fn timed_out(timeout: Duration, upgrade: Option<&AgentUpgradeView>) -> CliError {
-    let after = span(u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX));
+    let after = span(millis(timeout));
     let wait = upgrade.and_then(|u| u.waiting_on.as_ref());
     let why = wait.map_or_else(|| "is working".to_owned(), waiting::short);
     CliError::still_going(format!(
@@ -174,7 +175,7 @@ fn report_done(
     if out.documents() {
         return out.document(upgrade);
     }
-    let took = span(u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX));
+    let took = span(millis(started.elapsed()));
     let mark = out.err.marked(Tone::Good);
     let all = plural(upgrade.nodes as usize, "node");
     out.hint(&format!("{mark} {all} run agent {} after {took}.  Next: qb agent list", upgrade.version));

@@ -7,6 +7,7 @@ use qb_model::{Millis, Name};
 use qb_portal::view::{ClusterView, IntentView};
 use tokio::time::Instant;
 
+use crate::args::values::millis;
 use crate::context::Ctx;
 use crate::context::session::Session;
 use crate::error::CliError;
@@ -135,7 +136,7 @@ fn report_done(
     started: Instant,
 ) -> Result<(), CliError> {
     let out = &session.ctx.out;
-    let took = span(u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX));
+    let took = span(millis(started.elapsed()));
     let mark = out.err.marked(Tone::Good);
     let needs_network = *goal == Goal::Serves && cluster.is_some_and(lacks_pod_network);
     let what = match goal {

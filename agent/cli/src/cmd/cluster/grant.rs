@@ -83,8 +83,7 @@ impl GrantArgs {
     pub(in crate::cmd) fn action(&self) -> Result<Action, CliError> {
         let (cluster, admin) = (self.to.cluster.clone(), self.to.grantee()?);
         let (namespace, role) = (self.to.namespace.as_deref().map(normal), normal(&self.role));
-        let until_ms =
-            self.lasts.map(|lasts| now().plus(u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX)));
+        let until_ms = self.lasts.map(|lasts| now().plus(values::millis(lasts)));
         Ok(Action::ClusterGrant(RoleGrant { cluster, admin, namespace, role, until_ms }))
     }
 }

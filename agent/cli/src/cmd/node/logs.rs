@@ -42,7 +42,7 @@ pub struct LogsArgs {
 pub(super) async fn run(session: &mut Session<'_>, args: &LogsArgs) -> Result<(), CliError> {
     let node = find(&session.api.nodes().await?, &args.node)?.clone();
     let follow = args.follow || session.ctx.globals.watch;
-    let since = args.since.map_or(u64::MAX, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX));
+    let since = args.since.map_or(u64::MAX, values::millis);
     let lines = args.lines.unwrap_or(if args.since.is_some() { MAX_LINES } else { USUAL_LINES });
     let mut logs =
         Logs { unit: args.unit.clone(), since_ms: Millis(now().0.saturating_sub(since)), lines, follow };

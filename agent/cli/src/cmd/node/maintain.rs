@@ -97,7 +97,7 @@ impl MaintainArgs {
             batch: self.batch,
             window: window.to_owned(),
             start: now(),
-            lasts_ms: self.lasts.map(|lasts| u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX)),
+            lasts_ms: self.lasts.map(values::millis),
             every_days: self.every.unwrap_or_default(),
             drain,
             name: None,

@@ -110,9 +110,7 @@ impl PolicySetArgs {
         Ok(Request::SetPolicy(PolicyChanges {
             owners_needed: self.owners_needed,
             cosigned: actions(&self.cosigned),
-            anchor_max_age_ms: self
-                .anchor_max_age
-                .map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
+            anchor_max_age_ms: self.anchor_max_age.map(values::millis),
             voters,
             browser_actions: actions(&self.browser_actions),
         }))

@@ -14,7 +14,7 @@ use crate::access::credential;
 use crate::access::kubeconfig::{server, session_kubeconfig};
 use crate::access::kubectl::{TemporaryKubeconfig, program};
 use crate::args::mirror::MirrorArgs;
-use crate::args::values::ReleaseVersion;
+use crate::args::values::{ReleaseVersion, millis};
 use crate::change::confirm::Confirm;
 use crate::cmd::bundle::choose::newest_match;
 use crate::cmd::bundle::keys::accept;
@@ -118,7 +118,7 @@ pub(super) async fn make(
     let cluster = ready(ctx, &mut session, &args.cluster, begun).await?;
     pods(ctx, &mut session, &cluster, begun).await?;
     confirmed(ctx, &mut session, &args.cluster, begun).await?;
-    let took = span(u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX));
+    let took = span(millis(begun.elapsed()));
     super::done(
         ctx,
         &format!(
@@ -314,7 +314,7 @@ async fn confirmed(
 
 /// The error when the time to wait is over.
 fn unfinished(waited: Duration, why: &str) -> CliError {
-    let after = span(u64::try_from(waited.as_millis()).unwrap_or(u64::MAX));
+    let after = span(millis(waited));
     let text =
         format!("Not finished after {after}, but it continues. Last state: {}.", why.trim_end_matches('.'));
     CliError::still_going(text).remedy(again::command())
