@@ -9,7 +9,7 @@ use qb_model::fleet::step::Step;
 use qb_model::{Digest, Name, Version};
 
 use crate::error::{Error, suggestion};
-use crate::plan::Order;
+use crate::order::Order;
 use crate::request::{Request, SetAddon};
 use crate::site::{Addon, Cluster, Site, changed, is_application};
 use crate::software::{Catalogue, Software, missing};

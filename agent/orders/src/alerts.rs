@@ -8,7 +8,7 @@ use qb_model::fields::ObjectId;
 use qb_model::standing::{Silence, Thresholds};
 
 use crate::error::{Error, suggestion};
-use crate::plan::Order;
+use crate::order::Order;
 use crate::request::SetThresholds;
 use crate::site::{Site, Source};
 

@@ -11,7 +11,7 @@ use qb_model::intent::ObjectRef;
 
 use crate::addon;
 use crate::error::{Error, suggestion};
-use crate::plan::{Order, Plan};
+use crate::order::{Order, Plan};
 use crate::request::{CreateCluster, Request, SetAddon, UpgradeCluster, ignored};
 use crate::site::{Cluster, Site, Source, changed};
 use crate::software::{Bundle, Software};

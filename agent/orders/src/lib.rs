@@ -12,6 +12,7 @@
 //! | `request.rs` | what can be asked for |
 //! | `site.rs`, `software.rs`, `version.rs` | what is known: from a verified log or a signed report; bundles and the catalogue |
 //! | `reports.rs` | which reports of a fleet's sites a plan relies on |
+//! | `order.rs` | an order in its two forms, and a plan |
 //! | `plan.rs`, `many.rs` | the plan for one site, and for many |
 //! | `cluster.rs`, `addon.rs`, `nodes.rs`, `maintenance.rs`, `upgrades.rs`, `alerts.rs` | the rules for each kind of request, and who gets a secret |
 //! | `intent.rs` | anchor, expectations and lifetime of an intent |
@@ -29,6 +30,7 @@ mod intent;
 mod maintenance;
 mod many;
 mod nodes;
+mod order;
 mod plan;
 pub mod reports;
 pub mod request;
@@ -41,7 +43,8 @@ pub use cluster::read_options;
 pub use error::{Error, ErrorKind, Missing, nearest};
 pub use intent::{Author, Signing, label_guard, leave_time_for_owners, plain_intent};
 pub use many::{FleetPlan, plan_many};
-pub use plan::{Order, Plan, expand, plan};
+pub use order::{Order, Plan};
+pub use plan::{expand, plan};
 pub use request::Request;
 pub use site::Site;
 pub use software::{Bundle, Catalogue, Software, built_in_catalogue};

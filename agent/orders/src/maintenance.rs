@@ -8,7 +8,7 @@ use qb_model::limits::DAY_MS;
 
 use crate::error::Error;
 use crate::nodes::keys;
-use crate::plan::Order;
+use crate::order::Order;
 use crate::request::Maintain;
 use crate::site::{Node, Site, Source};
 

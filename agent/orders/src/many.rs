@@ -6,7 +6,8 @@ use qb_model::fleet::step::Step;
 use qb_model::{Name, SiteId};
 
 use crate::error::{Error, ErrorKind};
-use crate::plan::{Plan, plan};
+use crate::order::Plan;
+use crate::plan::plan;
 use crate::request::Request;
 use crate::site::{Addon, Site};
 use crate::software::Software;

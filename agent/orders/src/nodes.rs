@@ -9,7 +9,7 @@ use qb_model::intent::ObjectRef;
 use qb_model::{HostName, Name, NodeId};
 
 use crate::error::Error;
-use crate::plan::Order;
+use crate::order::Order;
 use crate::request::{Attach, ignored};
 use crate::site::{Site, Source};
 

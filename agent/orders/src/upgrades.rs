@@ -7,7 +7,7 @@ use qb_model::{Digest, Name};
 
 use crate::error::{Error, ErrorKind};
 use crate::nodes::keys;
-use crate::plan::Order;
+use crate::order::Order;
 use crate::site::{Site, Source};
 use crate::software::{Bundle, Software};
 
