@@ -231,6 +231,8 @@ fn run(given: CliOptions) -> Result<()> {
 }
 
 fn run_balancer(service: Service) -> Result<()> {
+    // At a boot, the link may not be there yet.
+    qb_service::run_from_original(&["/run/qb/bin/qb-agent", "/usr/bin/qb-agent"]);
     qb_service::log("qb-balancer", "info", &[]);
     qb_service::release_memory_at_rest();
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {

@@ -6,6 +6,7 @@
 //!                          ──> ready, status, stopping,   NOTIFY_SOCKET
 //!                              extend, alive
 //!   services of a node     ──> release_memory_at_rest()   the kernel (`memory.rs`)
+//!                          ──> run_from_original()        the agent's or the executor's file (`original.rs`)
 //! ```
 //!
 //! # Invariants
@@ -13,6 +14,7 @@
 //! - Failures to notify systemd are logged and never end the program.
 
 mod memory;
+mod original;
 
 use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt as _;
@@ -24,6 +26,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 pub use memory::release_memory_at_rest;
+pub use original::{are_equal, run_from_original};
 
 /// Longest status in characters: one line of `systemctl status`.
 pub const STATUS_CHARS: usize = 400;

@@ -55,6 +55,9 @@ pub(super) fn new_pods_follow_the_policy(control: &Host, round: &str) -> Result<
 fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
     let (control, worker) = (&hosts[0], &hosts[1]);
     let balancer = worker.property("qb-balancer", "MainPID")?;
+    let shares = r#"file() { stat -Lc %d:%i /proc/$(systemctl show -P MainPID $1)/exe; }
+        test "$(file qb-balancer) $(file qb-network)" = "$(file qb-agent) $(file qb-exec)""#;
+    worker.shell(shares)?;
     for (round, script) in ABSENCES {
         hosts.iter().try_for_each(|host| host.shell(script).map(drop))?;
         if round == ABSENCES[0].0 {

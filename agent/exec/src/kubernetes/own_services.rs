@@ -1,10 +1,10 @@
 //! Installs the services that keep a node working without agent and executor.
 //!
 //! Each runs a copy of one of qb's programs. An upgrade of the agents therefore neither restarts nor changes it: the copy
-//! is renewed when Kubernetes is upgraded on the node, which happens one node at a time.
+//! is renewed when Kubernetes is upgraded on the node, which happens one node at a time. While a copy equals its
+//! original, it costs no memory of its own: see [`qb_service::run_from_original`].
 
 use std::fs::File;
-use std::io::{self, Read as _};
 
 use qb_drivers::kubeadm::own_services::{OwnService, PROGRAMS};
 
@@ -19,8 +19,6 @@ const RUNNING: &str = "run/qb/bin";
 const WANTS: &str = "etc/systemd/system/multi-user.target.wants";
 /// Mode of the copies and their directory: the user `qb` runs one.
 const MODE: u32 = 0o755;
-/// Bytes that are compared at a time.
-const PIECE: u64 = 256 * 1024;
 
 /// Whether the service runs, with a copy of the present program.
 pub(crate) async fn is_current(host: &Host, service: OwnService) -> Result<bool, StepError> {
@@ -32,21 +30,7 @@ pub(crate) async fn is_current(host: &Host, service: OwnService) -> Result<bool,
     let program = original(host, service)?;
     // A copy that cannot be read is written again.
     let Ok(Some(copy)) = host.root.file(&rel_path(&service.program())?) else { return Ok(false) };
-    Ok(are_equal(&program, &copy).unwrap_or(false))
-}
-
-/// Compares what is left to read of two files, without holding either in memory.
-fn are_equal(one: &File, other: &File) -> io::Result<bool> {
-    let (mut left, mut right) = (Vec::new(), Vec::new());
-    loop {
-        for (file, piece) in [(one, &mut left), (other, &mut right)] {
-            piece.clear();
-            file.take(PIECE).read_to_end(piece)?;
-        }
-        if left != right || left.is_empty() {
-            return Ok(left == right);
-        }
-    }
+    Ok(qb_service::are_equal(&program, &copy).unwrap_or(false))
 }
 
 /// Copies the present program, and starts or restarts the service.
@@ -87,28 +71,4 @@ fn original(host: &Host, service: OwnService) -> Result<File, StepError> {
             format!("run `systemctl restart {name}` on this host; the step is tried again"),
         )
     })
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::*;
-    use crate::host::dir::Dir;
-
-    #[test]
-    fn a_copy_equals_its_original_and_nothing_else() {
-        let temp = tempfile::tempdir().unwrap();
-        let dir = Dir::open(temp.path()).unwrap();
-        let open = |name: &str| File::open(temp.path().join(name)).unwrap();
-        let program = vec![7_u8; 2 * usize::try_from(PIECE).unwrap()];
-        std::fs::write(temp.path().join("original"), &program).unwrap();
-        dir.copy(&rel_path("copy").unwrap(), &mut open("original"), MODE).unwrap();
-        assert!(are_equal(&open("original"), &open("copy")).unwrap());
-        let (all, shorter) = (program.as_slice(), &program[1..]);
-        for other in [Vec::new(), shorter.to_vec(), [shorter, b"x".as_slice()].concat(), [all, all].concat()]
-        {
-            std::fs::write(temp.path().join("copy"), other).unwrap();
-            assert!(!are_equal(&open("original"), &open("copy")).unwrap());
-        }
-    }
 }

@@ -91,6 +91,8 @@ fn main() -> ExitCode {
         Command::Host { file } => qb_exec::host(&file).map_err(anyhow::Error::from),
         Command::Shell { socket } => qb_exec::shell::run_helper(&socket).map_err(anyhow::Error::from),
         Command::Network => {
+            // At a boot, the link may not be there yet.
+            qb_service::run_from_original(&["/run/qb/bin/qb-exec", "/usr/libexec/qb/qb-exec"]);
             qb_service::log("qb-network", "info", &[]);
             qb_service::release_memory_at_rest();
             qb_exec::run_network_standby("/var/lib/qb/exec".as_ref(), "/etc/qb/hold".as_ref())
