@@ -75,7 +75,7 @@ async fn compare_checkpoint(site: &Arc<LiveSite>, json: Bytes, at: u64) {
     let site = Arc::clone(site);
     let compare = move || {
         if let Ok(document) = serde_json::from_slice::<Attestation>(&json) {
-            site.checkpoints.compare(site.id(), &document, at, &site.incidents);
+            site.checkpoints.compare(&site.verified(), &document, at, &site.incidents);
             site.notify_changed();
         }
     };

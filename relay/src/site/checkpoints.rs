@@ -1,9 +1,10 @@
 //! Compares the signed checkpoints that gateways send. Two that contradict each other raise an alert.
 
 use parking_lot::Mutex;
-use qb_model::attest::{Attestation, Memory, Verdict, judge, verify};
-use qb_model::{Digest, Millis, SiteId};
+use qb_model::attest::{Attestation, Memory, Verdict, Verifier, judge};
+use qb_model::{Digest, Millis};
 
+use super::packed::PackedSite;
 use super::{Incident, Incidents};
 use crate::limits::REFRESH;
 
@@ -16,9 +17,9 @@ pub(crate) struct Checkpoints {
 }
 
 impl Checkpoints {
-    /// Verifies what a gateway handed out, at most once in the time between two reads of the views: it
-    /// costs a signature for each entry of the trust log. Incidents two states that cannot both be.
-    pub(crate) fn compare(&self, site: SiteId, document: &Attestation, now: u64, incidents: &Incidents) {
+    /// Verifies what a gateway handed out, at most once in the time between two reads of the views. Records an incident
+    /// for two states that cannot both be true.
+    pub(crate) fn compare(&self, site: &PackedSite, document: &Attestation, now: u64, incidents: &Incidents) {
         {
             let mut inner = self.inner.lock();
             let every = u64::try_from(REFRESH.as_millis()).unwrap_or(u64::MAX);
@@ -28,7 +29,8 @@ impl Checkpoints {
             inner.1 = Some(now);
         }
         // An invalid checkpoint is still shown: readers verify it themselves and see why it is invalid.
-        let Ok(seen) = document.decode().and_then(|proof| verify(site, &proof)) else { return };
+        let mut verifier = Verifier::knowing(site.unpack().trust);
+        let Ok(seen) = document.decode().and_then(|proof| verifier.verify(&proof)) else { return };
         let mut inner = self.inner.lock();
         if let Verdict::Split { index, .. } = judge(inner.0.as_ref(), &seen, Millis(now)) {
             incidents.add(Incident::Heads(index), now);

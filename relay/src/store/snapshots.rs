@@ -17,9 +17,8 @@ use super::sites::{ROSTER_LAST, read_views};
 use super::sql::{Db, Row, values};
 use super::{Revision, SharedEntries, Store, StoreError, ViewRow, trust};
 
-/// Begins every checksum. Another number makes the next start verify all sites: change it with the relay's part of the
-/// state, and with a fix of what is verified.
-const DOMAIN: &[u8] = b"qb/relay-snapshot/1\0";
+/// Begins every checksum. It names the release, since another one may encode the state differently or verify more.
+const DOMAIN: &str = concat!("qb/relay-snapshot/", env!("CARGO_PKG_VERSION"), "\0");
 
 static PEOPLE: Pool<SharedPeople> = Pool::new();
 

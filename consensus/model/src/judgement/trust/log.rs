@@ -129,10 +129,15 @@ pub fn retrace(trust: &mut TrustState, entry: &TrustEntry) -> Result<(), TrustFa
     if entry.is_placeholder() {
         return skip(trust, entry);
     }
-    let Some(intent) = entry.intent() else { return step(trust, entry) };
     if entry.parent != trust.head() {
         return Err(TrustFault::Parent);
     }
+    let Some(intent) = entry.intent() else {
+        // Recoveries are rare, so they have no short way.
+        let Ok(signed) = SignedEntry::skim(&entry.envelope) else { return step(trust, entry) };
+        trust.change_people(&signed, |_| entry.envelope.clone(), entry.index, entry.log_time)?;
+        return Ok(());
+    };
     let role = trust.admins().get(&intent.by).map_or(Role::Viewer, |author| author.role);
     let accepted = Accepted { intent: &intent, digest: entry.digest, envelope: &entry.envelope, role };
     trust.change(accepted, entry.index, entry.log_time, None)?;

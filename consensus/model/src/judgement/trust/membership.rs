@@ -106,9 +106,26 @@ impl TrustState {
         index: u64,
         log_time: Millis,
     ) -> Result<Vec<(Name, Vec<PublicKey>)>, FleetError> {
+        let before = self.fleet().ok_or(FleetError::OtherFleet)?.people.as_ref();
+        let valid = before.map(|people| people.authorize(signed)).transpose()?;
+        let envelope = |first: &People| match valid {
+            Some(lines) => signed.envelope().with_signatures(lines).to_bytes(),
+            None => first.without_padding(signed).to_bytes(),
+        };
+        self.change_people(signed, envelope, index, log_time)
+    }
+
+    /// Applies a people entry whose signers may make it. `envelope` is given the new people, and returns what is stored.
+    pub(super) fn change_people(
+        &mut self,
+        signed: &SignedEntry,
+        envelope: impl FnOnce(&People) -> Vec<u8>,
+        index: u64,
+        log_time: Millis,
+    ) -> Result<Vec<(Name, Vec<PublicKey>)>, FleetError> {
         let mut fleet = self.fleet.clone().ok_or(FleetError::OtherFleet)?;
         let people = match &fleet.people {
-            Some(before) => before.after(signed)?,
+            Some(before) => before.changed_by(signed)?,
             None if signed.digest() == fleet.fleet => People::found(signed)?,
             None => return Err(FleetError::OtherFleet),
         };
@@ -122,7 +139,7 @@ impl TrustState {
         if signed.proposal() == fleet.joined_people && signed.digest() != fleet.joined_people {
             return Err(FleetError::Conflict { head: fleet.joined.seq });
         }
-        let envelope = fleet.people.as_ref().unwrap_or(&people).without_padding(signed).to_bytes();
+        let envelope = envelope(&people);
         let earlier: BTreeSet<PublicKey> =
             fleet.people.iter().flat_map(People::compromised_keys).copied().collect();
         let (mut members, mut stolen) = (self.own_members(), Vec::new());

@@ -12,6 +12,7 @@ use crate::fleet::step::Order;
 use crate::judgement::trust::Signatory;
 use crate::orders::action::{FleetHead, KeyClass, Role};
 use crate::orders::outcome::Reason;
+use crate::signing::envelope::EnvelopeSignature;
 use crate::signing::key::KeyKind;
 
 /// The end of a fleet's log: with the people, all that is needed to verify the next entry.
@@ -96,8 +97,8 @@ struct Rights {
 }
 
 impl People {
-    /// Verifies that an entry follows these people and that enough of them have signed it.
-    pub(super) fn authorize(&self, signed: &SignedEntry) -> Result<(), FleetError> {
+    /// Verifies that an entry follows these people and that enough of them have signed it. Returns its valid signatures.
+    pub(crate) fn authorize(&self, signed: &SignedEntry) -> Result<Vec<EnvelopeSignature>, FleetError> {
         let entry = signed.entry();
         if entry.fleet != self.fleet {
             return Err(FleetError::OtherFleet);
@@ -105,7 +106,8 @@ impl People {
         if entry.people != self.head.digest || entry.seq <= self.head.seq {
             return Err(FleetError::Conflict { head: self.head.seq });
         }
-        let (have, need) = self.count_signers(signed)?;
+        let valid = self.valid_signatures(signed);
+        let (have, need) = self.count(signed, &valid)?;
         #[cfg(mutant)]
         let have = if crate::mutant::planted("one-fleet-owner-is-enough") { need } else { have };
         if have < need {
@@ -116,7 +118,7 @@ impl People {
             let remedy = "ask its author to run the command again";
             return Err(FleetError::refused("not_pending", "the entry needs no approval", remedy));
         }
-        Ok(())
+        Ok(valid.into_iter().map(|one| one.line).collect())
     }
 
     /// How many people, or recovery keys, must sign an entry.
@@ -131,7 +133,11 @@ impl People {
 
     /// How many people have signed an entry and may do so, and how many must.
     pub(crate) fn count_signers(&self, signed: &SignedEntry) -> Result<(u8, u8), FleetError> {
-        let (entry, valid) = (signed.entry(), self.valid_signatures(signed));
+        self.count(signed, &self.valid_signatures(signed))
+    }
+
+    fn count(&self, signed: &SignedEntry, valid: &[EntrySignature]) -> Result<(u8, u8), FleetError> {
+        let entry = signed.entry();
         let (at, small) = (self.time.max(entry.issued_ms), |n: usize| u8::try_from(n).unwrap_or(u8::MAX));
         if self.applied.contains(&signed.proposal()) {
             return Err(already_appended());
