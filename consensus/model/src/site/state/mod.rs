@@ -346,10 +346,6 @@ impl SiteState {
     pub fn observing(&self) -> Option<Millis> {
         self.observing
     }
-    /// Intents issued before this are refused.
-    pub fn issued_floor(&self) -> Millis {
-        self.issued_floor
-    }
     /// The level of features that apply may use.
     pub fn feature_level(&self) -> u32 {
         self.feature_level
@@ -357,10 +353,6 @@ impl SiteState {
     /// The state machine's clock.
     pub fn log_time(&self) -> Millis {
         self.log_time
-    }
-    /// The entries that moved the site's time last. Voters name them when they sign their clocks.
-    pub fn ticks(&self) -> Ticks {
-        self.ticks
     }
     /// Index of the last applied entry.
     pub fn applied(&self) -> u64 {
