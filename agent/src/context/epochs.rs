@@ -63,6 +63,8 @@ struct EpochFile {
 struct Inner {
     file: EpochFile,
     trust: TrustState,
+    /// The member that is in a different epoch with the same number, which happens if two owners recovered
+    /// the site at the same time.
     conflict: Option<String>,
 }
 
@@ -260,12 +262,6 @@ impl Epochs {
     /// yet.
     pub fn record_conflict(&self, who: String) -> bool {
         self.inner.lock().conflict.replace(who.clone()).as_ref() != Some(&who)
-    }
-
-    /// The member that is in a different epoch with the same number, which happens if two owners recovered
-    /// the site at the same time.
-    pub fn conflict(&self) -> Option<String> {
-        self.inner.lock().conflict.clone()
     }
 }
 
