@@ -139,11 +139,6 @@ impl Provider {
         self.control("disable", &json!({"name": account})).map(drop)
     }
 
-    /// Sets for how many seconds the tokens of further logins are valid.
-    pub fn set_token_life(&self, seconds: u32) -> Result<()> {
-        self.control("set", &json!({"life": seconds})).map(drop)
-    }
-
     /// Leaves the nonce out of the device flow's tokens from now on, as the unchanged library does.
     pub fn omit_device_nonce(&self) -> Result<()> {
         self.control("set", &json!({"deviceNonce": false})).map(drop)
