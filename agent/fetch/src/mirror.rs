@@ -35,18 +35,10 @@ impl Mirrors {
         Ok(Self(BTreeMap::from([(REST.to_owned(), address(mirror)?)])))
     }
 
-    /// Reads a file of mirrors.
+    /// Reads a file of mirrors. Errors give its name and the line.
     ///
     /// # Errors
     /// It is not a valid mirrors file; the remedy shows what one looks like.
-    pub fn parse(text: &str) -> Result<Self, FetchError> {
-        Self::parse_file("the mirrors file", text)
-    }
-
-    /// The same for a file with a name, which errors give together with the line.
-    ///
-    /// # Errors
-    /// See [`Mirrors::parse`].
     pub fn parse_file(name: &str, text: &str) -> Result<Self, FetchError> {
         let entries: BTreeMap<String, String> = toml::from_str(text).map_err(|e| {
             let before = text.bytes().take(e.span().map_or(0, |span| span.start));
@@ -130,7 +122,8 @@ mod tests {
 
     #[test]
     fn files_come_from_mirrors() {
-        let (some, all) = (Mirrors::parse(FILE).unwrap(), Mirrors::all("m.example.com").unwrap());
+        let (some, all) =
+            (Mirrors::parse_file("mirrors.toml", FILE).unwrap(), Mirrors::all("m.example.com").unwrap());
         let below = Mirrors::all("https://m.example.com:8443/qb/").unwrap();
         let (kubeadm, runc) =
             ("https://dl.k8s.io/release/v1.35.8/bin/linux/amd64/kubeadm", "https://github.com:444/runc?x=1");
@@ -151,7 +144,7 @@ mod tests {
 
     #[test]
     fn images_come_from_mirrors() {
-        let (none, some) = (Mirrors::default(), Mirrors::parse(FILE).unwrap());
+        let (none, some) = (Mirrors::default(), Mirrors::parse_file("mirrors.toml", FILE).unwrap());
         let all = Mirrors::all("m.example.com/proxy").unwrap();
         for (mirrors, image, host, repository) in [
             (&none, "registry.k8s.io/pause:3", "https://registry.k8s.io/", "pause"),
@@ -175,6 +168,6 @@ mod tests {
             let error = Mirrors::all(wrong).unwrap_err();
             assert!(!format!("{error}{}", error.remedy).contains("me:secret"), "{error}");
         }
-        assert!(Mirrors::parse("a = 1").is_err());
+        assert!(Mirrors::parse_file("mirrors.toml", "a = 1").is_err());
     }
 }

@@ -365,7 +365,9 @@ async fn images_come_from_mirrors_under_their_own_names() {
     let mut content = Content::default();
     let digest = content.image("3.10");
     let server = Server::start(move |seen, _| content.answer(seen)).await;
-    let mirrors = Mirrors::parse(&format!("\"registry.k8s.io\" = \"{}\"", server.url("/k8s"))).unwrap();
+    let mirrors =
+        Mirrors::parse_file("mirrors.toml", &format!("\"registry.k8s.io\" = \"{}\"", server.url("/k8s")))
+            .unwrap();
     let (fetcher, _) = fetcher_with(folder.path(), &[], |options| options.mirrors = mirrors).unwrap();
     let wanted = Artifact::image("registry.k8s.io/pause:3.10", Some(&digest), "amd64").unwrap();
     let got = fetch(&fetcher, wanted.clone()).await.unwrap();
