@@ -10,6 +10,8 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use libp2p::swarm::StreamProtocol;
+use qb_model::wire::Form;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{FRAME_HEAD, READ_PIECE};
@@ -19,6 +21,11 @@ pub(crate) const VERSION: u16 = 2;
 
 /// Frames up to this size leave in one write; larger bodies are not copied.
 const JOINED: usize = 16 << 10;
+
+/// The form that a negotiated protocol stands for.
+pub(crate) fn form_of(protocol: &StreamProtocol) -> Form {
+    if protocol.as_ref().ends_with("/2") { Form::Sized } else { Form::First }
+}
 
 /// What a frame is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

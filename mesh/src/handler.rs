@@ -85,11 +85,6 @@ impl Lane {
     }
 }
 
-/// The form that a negotiated protocol stands for.
-pub(crate) fn form_of(protocol: &StreamProtocol) -> Form {
-    if protocol.as_ref().ends_with("/2") { Form::Sized } else { Form::First }
-}
-
 /// Encodes a request in the form that the peer supports, which is known when there is a stream to it. The first byte
 /// names the form, and the answer uses the same one.
 pub type Question<'a> = &'a (dyn Fn(Form) -> Result<Bytes, WireError> + Send + Sync);

@@ -12,8 +12,7 @@ use qb_model::wire::Form;
 use tokio::time::{Instant, timeout_at};
 
 use crate::error::KnockError;
-use crate::frame::{self, FrameError};
-use crate::handler::form_of;
+use crate::frame::{self, FrameError, form_of};
 use crate::limits::{ADMIT_BODY, KNOCK_BODY, KNOCK_LIFE};
 
 /// The knock's protocols, the newest form of messages first.

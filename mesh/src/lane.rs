@@ -18,8 +18,8 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Duration, Instant, timeout, timeout_at};
 
 use crate::error::RequestError;
-use crate::frame::{self, Frame, FrameError, Head};
-use crate::handler::{Lane, Question, form_of};
+use crate::frame::{self, Frame, FrameError, Head, form_of};
+use crate::handler::{Lane, Question};
 use crate::limits::{FRAMES_QUEUED, LANE_IDLE, WRITE_STALL};
 use crate::streams::{InUse, Opened};
 use crate::tasks::Tasks;
