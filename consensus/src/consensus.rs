@@ -26,10 +26,9 @@ use crate::log::reserve::Reserve;
 use crate::machine::Machine;
 use crate::other_voters;
 use crate::peer::{PeerTransport, RpcKind};
-use crate::rebuild::LogEnd;
 use crate::seat::{Marker, Seat, SeatError, give_up_seat};
 use crate::state::{SnapshotError, State};
-use crate::view::RaftView;
+use crate::view::{LogEnd, RaftView};
 use crate::wire::{answer, decode};
 use crate::{slow_leader, watch_seat};
 

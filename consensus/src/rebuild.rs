@@ -16,24 +16,8 @@ use crate::log::disk::open_disk;
 use crate::seat::{Marker, SeatError};
 use crate::state::{OWN, write_snapshot};
 use crate::types::vote_from_wire;
+use crate::view::LogEnd;
 use crate::wire::{LogPos, WireMember, WireMembership, WireSnapshotMeta, WireStoredMembership, WireVote};
-
-/// The last entry of a log. Of several logs, the one with the greatest end has everything that a majority accepted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LogEnd {
-    /// Term of the leader that made the entry.
-    pub term: u64,
-    /// Raft id of that leader.
-    pub leader: u64,
-    /// The entry's index.
-    pub index: u64,
-}
-
-impl From<LogPos> for LogEnd {
-    fn from(at: LogPos) -> Self {
-        Self { term: at.term, leader: at.leader, index: at.index }
-    }
-}
 
 /// What a new store is made of.
 #[derive(Debug, Clone)]

@@ -6,7 +6,24 @@ use openraft::ServerState;
 use qb_model::{NodeId, RaftId};
 
 use crate::types::Metrics;
-use crate::wire::WireMembership;
+use crate::wire::{LogPos, WireMembership};
+
+/// The last entry of a log. Of several logs, the one with the greatest end has everything that a majority accepted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LogEnd {
+    /// Term of the leader that made the entry.
+    pub term: u64,
+    /// Raft id of that leader.
+    pub leader: u64,
+    /// The entry's index.
+    pub index: u64,
+}
+
+impl From<LogPos> for LogEnd {
+    fn from(at: LogPos) -> Self {
+        Self { term: at.term, leader: at.leader, index: at.index }
+    }
+}
 
 /// The part this node plays.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
