@@ -98,7 +98,7 @@ PLACES = [
     (KUBE_RULE, "agent/src", KUBE_URL, set()),
     ("lease reads are banned", "consensus/src", r"\bLeaseRead\b", {"mutant.rs"}),
     ("the log and the state are the only files of consensus", "consensus/src", r"\bstd::fs\b",
-     {"log/disk.rs", "log/failures.rs", "log/reserve.rs", "other_voters.rs", "seat.rs", "simulation/chance.rs"}),
+     {"log/disk.rs", "log/failures.rs", "log/real_disk.rs", "log/reserve.rs", "other_voters.rs", "seat.rs", "simulation/chance.rs"}),
     ("blocking work of consensus goes one way, which a simulation replaces", "consensus/src",
      r"\bspawn_blocking\b", {"blocking.rs"}),
     ("the mesh touches no file", "mesh/src", r"\b(std|tokio|rustix)::fs\b", set()),

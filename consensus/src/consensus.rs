@@ -20,8 +20,8 @@ use crate::change::{ChangeError, ProposeError, ReadError, SeatAnswer, SeatQuesti
 use crate::context::{Context, FatalReason, Timing};
 use crate::follow::Follower;
 use crate::limits::{MAX_COMMAND, MAX_FRAME};
-use crate::log::disk::open_disk;
 use crate::log::failures;
+use crate::log::real_disk::open_disk;
 use crate::log::reserve::Reserve;
 use crate::machine::Machine;
 use crate::other_voters;

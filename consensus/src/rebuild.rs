@@ -12,7 +12,7 @@ use qb_model::{NodeId, RaftId};
 use crate::blocking::blocking;
 use crate::consensus::PromoteError;
 use crate::log::LogStore;
-use crate::log::disk::open_disk;
+use crate::log::real_disk::open_disk;
 use crate::seat::{Marker, SeatError};
 use crate::state::{OWN, write_snapshot};
 use crate::types::vote_from_wire;

@@ -11,7 +11,7 @@ use qb_model::state::SiteState;
 
 use crate::limits::MAX_ENTRIES_BYTES;
 use crate::log::LogStore;
-use crate::log::disk::open_disk;
+use crate::log::real_disk::open_disk;
 use crate::seat::Marker;
 use crate::state::own_snapshot;
 use crate::wire::{WirePayload, decode};

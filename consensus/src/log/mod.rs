@@ -6,7 +6,8 @@
 //!        ▼                                               ▼
 //!      Index: where each entry lies, a bounded tail   segment-1 segment-2 … (preallocated)
 //! ```
-//! Files: `disk` (seam under log and state) · `record` (format) · `recover` (open, torn or rot) ·
+//! Files: `disk` (seam under log and state) · `real_disk` (a directory behind it) · `record` (format) ·
+//! `recover` (open, torn or rot) ·
 //! `index` (the log in memory) · `writer` (what is written) · `drive` (its thread) · `store` (what the library sees) ·
 //! `reserve` (space for a full disk) · `failures` (what is remembered of a broken one).
 //!
@@ -20,6 +21,7 @@ pub(crate) mod failures;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
 mod index;
+pub(crate) mod real_disk;
 mod record;
 mod recover;
 pub(crate) mod reserve;

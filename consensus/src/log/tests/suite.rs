@@ -7,7 +7,7 @@ use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
-use super::super::disk::RealDisk;
+use super::super::real_disk::RealDisk;
 use super::super::store::LogStore;
 use super::STORE;
 use crate::machine::{Machine, MachineError};
