@@ -15,11 +15,13 @@
 //! heard the leader hand over, or has heard no leader since it started. If all this fails, the timers decide.
 //!
 //! Files: `judge` (what is decided, pure); `probing` (tells a silent leader from lost packets, and leads to LOST without
-//! echoes) with `rounds` (what its answers mean, pure); here is what asks, waits and elects.
+//! echoes) with `rounds` (what its answers mean, pure); `suspicion` (what a seat remembers);
+//! here is what asks, waits and elects.
 
 mod judge;
 mod probing;
 mod rounds;
+pub(crate) mod suspicion;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,8 +39,8 @@ use crate::peer::{RpcKind, TransportError};
 use crate::seat::Seat;
 use crate::types::{membership_to_wire, vote_from_wire, vote_to_wire};
 use crate::wire::{LogPos, WireMembership, WireVote, answer, decode};
-use judge::{Breaker, Evidence, Verdict, another_stands, judge, leaderless};
-pub(crate) use probing::{Reprieve, watch_leader};
+use judge::{Evidence, Verdict, another_stands, judge, leaderless};
+pub(crate) use probing::watch_leader;
 
 /// How long an echo or a poll may take when a connection closed. A LAN answers in one millisecond.
 const ECHO_DEADLINE: Duration = Duration::from_millis(100);
@@ -54,25 +56,6 @@ const DEFER: Duration = Duration::from_millis(60);
 /// How long an election may take before the next one starts: two fsyncs and a round trip. It doubles each time, so that
 /// slow disks can finish.
 const ROUND: Duration = Duration::from_millis(200);
-
-/// The last append that the Raft core accepted: the vote of its leader, and when it arrived.
-pub(crate) type Accepted = Option<(WireVote, Instant)>;
-
-/// What this node knows about a leader that may be gone.
-#[derive(Debug, Default)]
-pub(crate) struct Suspicion {
-    /// The vote whose leader is being checked.
-    pursuing: Option<WireVote>,
-    /// The vote whose leader did not answer this node's echo requests.
-    lost: Option<WireVote>,
-    /// The vote whose leader announced a transfer.
-    transfer: Option<WireVote>,
-    /// When a leader was heard last, or its silence was checked.
-    heard: Option<Instant>,
-    /// When the last append arrived.
-    appended: Option<Instant>,
-    breaker: Breaker,
-}
 
 /// Why a leader is checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -17,7 +17,8 @@
 //! ```
 //! Files: `consensus` (the handle, seated or following; `consensus/seating`: takes a seat, gives it up) ·
 //! `seat` (a Raft id bound to a storage) ·
-//! `others` (who else votes, for a damaged disk) ·
+//! `assembly` (a snapshot that arrives in pieces) · `objecting` (how long the machine holds the log back) ·
+//! `other_voters` (who else votes, for a damaged disk) ·
 //! `log/` (durable log and vote) · `state/` (applied state and its snapshot) · `network`, `server`,
 //! `gate` (requests out, in, and who may make them) · `failover` (a new leader in milliseconds) ·
 //! `follow/` (nodes without a seat) · `change` (commands, reads, membership) · [`autopilot`] (who
@@ -43,6 +44,7 @@
 //! Deliberately absent: forwarding to the leader (the agent does it), any knowledge of commands,
 //! any judgement whether a group may be given up: `rebuild` does what an owner signed.
 
+mod assembly;
 pub mod autopilot;
 mod blocking;
 mod change;
@@ -59,6 +61,7 @@ mod machine;
 #[cfg(mutant)]
 mod mutant;
 mod network;
+mod objecting;
 mod other_voters;
 mod peer;
 mod rebuild;

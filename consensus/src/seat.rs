@@ -19,15 +19,16 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::assembly::Assembly;
 use crate::blocking::blocking;
 use crate::context::Context;
-use crate::failover::{Accepted, Reprieve, Suspicion};
+use crate::failover::suspicion::{Accepted, Reprieve, Suspicion};
 use crate::limits::{KEEP_ENTRIES, MAX_ENTRIES_BYTES, PURGE_SLICE, SNAPSHOT_ENTRIES};
 use crate::log::disk::{install_file, sync_dir};
 use crate::log::real_disk::open_disk;
 use crate::log::{LogError, LogStore};
 use crate::network::Network;
-use crate::server::{Assembly, Objecting};
+use crate::objecting::Objecting;
 use crate::state::MachineStore;
 use crate::types::{Metrics, Raft};
 use crate::wire::{StoreUuid, WireMember, decode, encode};

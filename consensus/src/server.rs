@@ -1,15 +1,14 @@
 //! Checks requests of other voters and passes them to the consensus library.
 
-use std::time::Duration;
-
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest, VoteResponse};
 use qb_model::NodeId;
-use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
+use crate::assembly::{Piece, take_piece};
 use crate::gate::Gate;
-use crate::limits::{ASK_DEADLINE, HOLD_BACK_ANEW, MAX_SNAPSHOT};
+use crate::limits::ASK_DEADLINE;
+use crate::objecting::Objecting;
 use crate::seat::Seat;
 use crate::state::SnapshotBody;
 use crate::types::{
@@ -20,42 +19,6 @@ use crate::wire::{
     LogPos, RaftAnswer, RaftFrame, RaftRequest, SnapshotChunk, WirePayload, WireSnapshotMeta, WireVote,
     answer, decode,
 };
-
-/// A snapshot that arrives in pieces. One at a time: a new one replaces it.
-pub(crate) struct Assembly {
-    from: NodeId,
-    meta: WireSnapshotMeta,
-    sha256: [u8; 32],
-    total: u64,
-    data: BytesMut,
-}
-
-/// Objections of this node's machine that follow one another.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Objecting {
-    since: Instant,
-    last: Instant,
-}
-
-impl Objecting {
-    /// Adds an objection at `now`. Objections to several entries count together, so that the total delay is bounded.
-    fn again(before: Option<Self>, now: Instant) -> Self {
-        let going_on = before.filter(|o| now.saturating_duration_since(o.last) < HOLD_BACK_ANEW);
-        Self { since: going_on.map_or(now, |o| o.since), last: now }
-    }
-
-    /// Whether they have delayed the log for as long as allowed.
-    fn is_over(&self, limit: Duration) -> bool {
-        self.last.saturating_duration_since(self.since) >= limit
-    }
-}
-
-/// The result of receiving a piece of a snapshot.
-#[derive(Debug, PartialEq, Eq)]
-enum Piece {
-    Next(u64),
-    Whole(Bytes),
-}
 
 impl Seat {
     /// Answers a Raft request of the connected peer `from`.
@@ -258,66 +221,5 @@ fn vote_answer(answer: VoteResponse<Types>) -> RaftAnswer {
         vote: vote_to_wire(&answer.vote),
         granted: answer.vote_granted,
         last: answer.last_log_id.as_ref().map(pos),
-    }
-}
-
-fn take_piece(
-    slot: &mut Option<Assembly>,
-    from: NodeId,
-    meta: &WireSnapshotMeta,
-    chunk: SnapshotChunk,
-) -> Result<Piece, String> {
-    if chunk.total > MAX_SNAPSHOT {
-        return Err(format!("snapshot of {} bytes is greater than {MAX_SNAPSHOT}", chunk.total));
-    }
-    if chunk.offset == 0 {
-        let (sha256, total) = (chunk.sha256, chunk.total);
-        *slot = Some(Assembly { from, meta: meta.clone(), sha256, total, data: BytesMut::new() });
-    }
-    let same = |a: &&mut Assembly| {
-        a.from == from
-            && a.meta == *meta
-            && (a.sha256, a.total) == (chunk.sha256, chunk.total)
-            && a.data.len() as u64 == chunk.offset
-    };
-    let assembly = slot.as_mut().filter(same).ok_or("unexpected snapshot chunk: restart the transfer")?;
-    assembly.data.extend_from_slice(&chunk.data);
-    let length = assembly.data.len() as u64;
-    if length < assembly.total && !chunk.data.is_empty() {
-        return Ok(Piece::Next(length));
-    }
-    let assembly = slot.take().ok_or("no snapshot transfer is in progress")?;
-    let whole =
-        length == assembly.total && <[u8; 32]>::from(Sha256::digest(&assembly.data)) == assembly.sha256;
-    if whole { Ok(Piece::Whole(assembly.data.freeze())) } else { Err("snapshot is damaged".into()) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_objection_is_a_delay() {
-        const LIMIT: Duration = Duration::from_secs(10);
-        let begin = Instant::now();
-        let mut held = None;
-        // (seconds, whether the log goes on)
-        for (at, is_over) in [
-            (0, false),
-            (4, false),
-            (9, false),
-            (10, true),
-            // What comes behind it waits no more.
-            (11, true),
-            (60, true),
-            // After a minute of peace it is another matter.
-            (120, false),
-            (129, false),
-            (130, true),
-        ] {
-            let objecting = Objecting::again(held, begin + Duration::from_secs(at));
-            assert_eq!(objecting.is_over(LIMIT), is_over, "{at}");
-            held = Some(objecting);
-        }
     }
 }

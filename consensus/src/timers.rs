@@ -7,7 +7,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use tokio::time::{Instant, sleep_until};
 
-use crate::failover::Reprieve;
+use crate::failover::suspicion::Reprieve;
 use crate::seat::Seat;
 use crate::types::{Types, vote_to_wire};
 use crate::wire::WireVote;

@@ -41,9 +41,6 @@ const LONGEST_STALL: Duration = Duration::from_secs(30);
 const TRIAL_PROBES: usize = 6;
 const TRIAL_DEADLINE: Duration = Duration::from_millis(250);
 
-/// The vote whose leader runs behind a lossy network, and until when this voter does not help to replace it.
-pub(crate) type Reprieve = Option<(WireVote, Instant)>;
-
 /// The leader that this node follows.
 struct Leader {
     vote: WireVote,
