@@ -1,4 +1,4 @@
-//! Why a message was not delivered.
+//! Why a message was not delivered, or a file gives no secret.
 
 use std::time::Duration;
 
@@ -29,5 +29,22 @@ impl SendError {
 impl From<std::io::Error> for SendError {
     fn from(error: std::io::Error) -> Self {
         Self::new(error)
+    }
+}
+
+/// Why a file gives no secret. It repeats nothing of the file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SecretError {
+    /// The line, from 1, if one is at fault.
+    pub line: Option<usize>,
+    /// What is wrong, as the rest of a sentence about the line or the file.
+    pub why: String,
+    /// What to do.
+    pub remedy: String,
+}
+
+impl SecretError {
+    pub(crate) fn new(line: impl Into<Option<usize>>, why: impl Into<String>, remedy: &str) -> Self {
+        Self { line: line.into(), why: why.into(), remedy: remedy.to_owned() }
     }
 }

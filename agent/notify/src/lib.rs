@@ -10,7 +10,7 @@
 //! | `secret_file.rs` | finds a channel's secret in a file. Pure |
 //! | `mail.rs`, `mail/smtp.rs`, `mail/oauth.rs` | mail: the message, the protocol, and tokens of Microsoft and Google |
 //! | `hook.rs` | the receivers that take HTTP |
-//! | `answer.rs`, `tls.rs`, `error.rs` | one HTTP request; TLS for mail and syslog; why a try failed |
+//! | `answer.rs`, `tls.rs`, `error.rs` | one HTTP request; TLS for mail and syslog; why a try failed, or a file gives no secret |
 //! | `stream.rs` | alerts and audit for a SIEM: syslog, or JSON lines over HTTP |
 //! | `remote_write.rs` | the remote write protocol of Prometheus |
 //! | `post.rs` | the HTTP requests of the SIEM and of remote write |
@@ -40,14 +40,14 @@ use std::time::Duration;
 
 use qb_model::standing::Channel;
 
-pub use error::SendError;
+pub use error::{SecretError, SendError};
 pub use forms::Kind;
 pub use hours::Hours;
 pub use ledger::{Firing, Ledger, LedgerInput};
 pub use message::{Message, Notice, Occasion};
 pub use metrics::{FamilyWriter, Metrics};
 pub use remote_write::{RemoteWrite, Series};
-pub use secret_file::{SecretError, read_secret};
+pub use secret_file::read_secret;
 pub use stream::{Entry, Level, Stream};
 pub use window::Window;
 

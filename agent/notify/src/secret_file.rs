@@ -3,6 +3,7 @@
 use qb_fetch::reqwest::Url;
 use serde_json::{Map, Value};
 
+use crate::error::SecretError;
 use crate::forms::Kind;
 use crate::mail::oauth;
 
@@ -10,23 +11,6 @@ use crate::mail::oauth;
 const SECRET_WORDS: [&str; 7] = ["secret", "key", "token", "url", "hook", "pass", "auth"];
 /// What makes a shell set a variable.
 const COMMANDS: [&str; 3] = ["export ", "set ", "$env:"];
-
-/// Why a file gives no secret. It repeats nothing of the file.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SecretError {
-    /// The line, from 1, if one is at fault.
-    pub line: Option<usize>,
-    /// What is wrong, as the rest of a sentence about the line or the file.
-    pub why: String,
-    /// What to do.
-    pub remedy: String,
-}
-
-impl SecretError {
-    pub(crate) fn new(line: impl Into<Option<usize>>, why: impl Into<String>, remedy: &str) -> Self {
-        Self { line: line.into(), why: why.into(), remedy: remedy.to_owned() }
-    }
-}
 
 /// A line that is not blank.
 #[derive(Clone, Copy)]

@@ -16,8 +16,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use crate::answer::{self, Answer};
-use crate::error::SendError;
-use crate::secret_file::SecretError;
+use crate::error::{SecretError, SendError};
 
 const MICROSOFT_AUTHORITY: &str = "https://login.microsoftonline.com";
 const MICROSOFT_SCOPE: &str = "https://outlook.office365.com/.default";
