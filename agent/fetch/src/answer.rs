@@ -1,15 +1,17 @@
 //! Interprets answers without the file: redirects, refusals, and broken connections. Pure, but for the HTTP library's
-//! own errors.
+//! own errors and the time that a requested pause is counted from.
 
 use std::error::Error as _;
 use std::io;
+use std::time::{Duration, SystemTime};
 
+use reqwest::header::{HeaderMap, RETRY_AFTER};
 use reqwest::{StatusCode, Url};
 
 use crate::error::{ErrorKind, FetchError, printable};
 use crate::mirror::host;
 use crate::outbound;
-use crate::retry::{Failure, Temporary, is_temporary};
+use crate::retry::{Failure, Temporary, is_temporary, retry_after};
 
 /// The address to which an answer redirects. A redirect from https to http is refused.
 pub(crate) fn redirect(from: &Url, location: Option<&str>) -> Result<Url, FetchError> {
@@ -32,8 +34,13 @@ pub(crate) fn redirect(from: &Url, location: Option<&str>) -> Result<Url, FetchE
     Ok(to)
 }
 
+/// The pause that an answer asks for.
+pub fn requested_pause(headers: &HeaderMap) -> Option<Duration> {
+    retry_after(headers.get(RETRY_AFTER)?.to_str().ok()?, SystemTime::now())
+}
+
 /// Why a server does not give a file, by the status of its answer.
-pub(crate) fn refusal(url: &Url, status: StatusCode, after: Option<std::time::Duration>) -> Failure {
+pub(crate) fn refusal(url: &Url, status: StatusCode, after: Option<Duration>) -> Failure {
     let login = format!("`docker login {0}` or `podman login {0}`, then run this again", host(url));
     let (reason, remedy) = match status.as_u16() {
         401 => ("the server asks for a login".to_owned(), login),

@@ -12,7 +12,7 @@ use reqwest::{Client, RequestBuilder, Response, StatusCode, Url};
 use secrecy::{ExposeSecret as _, SecretString};
 use serde::Deserialize;
 
-use crate::answer::{connection_error, refusal};
+use crate::answer::{connection_error, refusal, requested_pause};
 use crate::challenge::{self, Challenge};
 use crate::credentials::{Login, LoginFile, LoginSource};
 use crate::error::{FetchError, printable};
@@ -185,7 +185,7 @@ async fn token(
         return Err(FetchError::refused(registry, reason, remedy).into());
     }
     if !status.is_success() {
-        return Err(refusal(from, status, crate::http::requested_pause(answer.headers())));
+        return Err(refusal(from, status, requested_pause(answer.headers())));
     }
     let bytes = read(answer, TOKEN_BYTES).await.map_err(|e| connection_error(from, &e))?;
     let token = bytes.and_then(|bytes| serde_json::from_slice::<Token>(&bytes).ok());

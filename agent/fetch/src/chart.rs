@@ -9,10 +9,10 @@ use crate::auth::read;
 use crate::error::FetchError;
 use crate::fetcher::Fetcher;
 use crate::http::Request;
-use crate::image::{self, Place};
 use crate::manifest::{self, Document};
 use crate::progress::Meter;
 use crate::reference::ImageName;
+use crate::registry::{self, Place};
 use crate::retry::Tries;
 
 /// The types of the layer that is a chart's archive: the present one, and that of Helm before 3.7.
@@ -72,7 +72,7 @@ impl Fetcher {
         let (place, meter) = (Place::of(name, &self.mirrors)?, Meter::new(0, &|_| ()));
         let url = place.first_document(name, name.digest)?;
         let wrong = |reason: String| FetchError::mismatch(&url, reason, "check the chart's name and version");
-        let text = image::document(self, &place, &url, name.digest, manifest::ACCEPT, &meter).await?;
+        let text = registry::document(self, &place, &url, name.digest, manifest::ACCEPT, &meter).await?;
         let layers = match manifest::parse(&text).map_err(wrong)? {
             Document::Image(manifest) => manifest.layers,
             Document::Index(_) => Vec::new(),

@@ -1,24 +1,21 @@
-//! Many artifacts side by side.
+//! The fetcher, which holds what all downloads share, and what it is asked for and returns.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use futures::future::try_join_all;
 use reqwest::Url;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::auth::Auth;
 use crate::checksum::Checksum;
 use crate::credentials::read_files;
-use crate::download::{Wanted, download};
 use crate::error::{FetchError, printable};
 use crate::hosts::HostPattern;
 use crate::http::{Http, Pause, Request};
-use crate::image;
 use crate::manifest::architecture;
 use crate::mirror::Mirrors;
 use crate::outbound;
-use crate::progress::{Change, Listener, Meter};
+use crate::progress::Meter;
 use crate::proxy::Proxies;
 use crate::reference::ImageName;
 use crate::store::Store;
@@ -207,30 +204,6 @@ impl Fetcher {
         Ok(Self { http, store: Store::open(&store)?, mirrors, limit: LIMIT, permits })
     }
 
-    /// Fetches all artifacts; the results are in their order. It can be dropped at any time: the next run goes on
-    /// with what is there.
-    ///
-    /// # Errors
-    /// The first that cannot be had.
-    pub async fn fetch(
-        &self,
-        artifacts: &[Artifact],
-        listener: Listener<'_>,
-    ) -> Result<Vec<Fetched>, FetchError> {
-        let one = async |(number, artifact): (usize, &Artifact)| {
-            let meter = Meter::new(number, listener);
-            let fetched = match artifact {
-                Artifact::File { url, digest } => self.file(url, *digest, &meter).await?,
-                Artifact::Image { name, digest, arch, archived_as } => {
-                    image::fetch(self, name, archived_as, *digest, arch, &meter).await?
-                }
-            };
-            meter.notify(Change::Finished);
-            Ok(fetched)
-        };
-        try_join_all(artifacts.iter().enumerate().map(one)).await
-    }
-
     /// Reads a file of at most `limit` bytes that has no known digest, such as a list of digests. Nothing but the
     /// connection vouches for it, and it is not stored.
     ///
@@ -240,15 +213,6 @@ impl Fetcher {
         let url = self.mirrors.file(&address(url)?);
         let request = Request { url: &url, repository: "", accept: "", from: 0, tag: None };
         self.http.document(&request, limit, &Meter::new(0, &|_| ())).await
-    }
-
-    async fn file(&self, url: &Url, digest: Checksum, meter: &Meter<'_>) -> Result<Fetched, FetchError> {
-        let from = self.mirrors.file(url);
-        let wanted = Wanted { url: &from, repository: "", checksum: digest, size: None, limit: self.limit };
-        let _permit = self.permit().await;
-        let (path, size) = download(&self.http, &self.store, &wanted, meter).await?;
-        let signature = Signature::unverified("signatures of files are not verified, only their digests");
-        Ok(Fetched { path, size, origin: printable(url), digest, pinned: true, signature })
     }
 
     /// Waits for its turn. None is never returned while the semaphore is open, and it stays open.

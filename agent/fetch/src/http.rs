@@ -2,23 +2,23 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
-use reqwest::header::{ACCEPT, HeaderMap, IF_RANGE, LOCATION, RANGE, RETRY_AFTER};
+use reqwest::header::{ACCEPT, IF_RANGE, LOCATION, RANGE};
 use reqwest::{Client, Response, StatusCode, Url};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
 
-use crate::answer::{connection_error, redirect};
+use crate::answer::{connection_error, redirect, requested_pause};
 use crate::auth::{Auth, read};
 use crate::error::FetchError;
 use crate::hosts::{self, HostPattern};
 use crate::outbound;
 use crate::progress::{Change, Meter};
 use crate::proxy::Proxies;
-use crate::retry::{Failure, Tries, retry_after};
+use crate::retry::{Failure, Tries};
 
 /// Addresses that one request is redirected to.
 const REDIRECTS: usize = 10;
@@ -162,11 +162,6 @@ impl Http {
     pub(crate) async fn pause(&self, pause: Duration) {
         (self.pause)(pause).await;
     }
-}
-
-/// The pause that an answer asks for.
-pub fn requested_pause(headers: &HeaderMap) -> Option<Duration> {
-    retry_after(headers.get(RETRY_AFTER)?.to_str().ok()?, SystemTime::now())
 }
 
 /// TLS with the certificates of this computer, or those of `SSL_CERT_FILE`, the configured ones, and those in further files.

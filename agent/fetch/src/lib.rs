@@ -27,7 +27,8 @@
 //!
 //! | file | what |
 //! |---|---|
-//! | `fetcher.rs` | [`Fetcher`]: many artifacts side by side; [`Options`], [`Artifact`], [`Fetched`] |
+//! | `fetcher.rs` | [`Fetcher`]: what all downloads share; [`Options`], [`Artifact`], [`Fetched`] |
+//! | `artifacts.rs` | [`Fetcher::fetch`]: many artifacts side by side |
 //! | `download.rs`, `range.rs`, `retry.rs` | one file: going on where it broke off, trying again |
 //! | `reach.rs` | [`check_servers`]: whether a download can begin |
 //! | `http.rs`, `answer.rs` | one request: redirects, and why a server refuses |
@@ -35,6 +36,7 @@
 //! | `mirror.rs`, `proxy.rs` | [`Mirrors`] in place of publishers; proxies of the environment |
 //! | `outbound.rs`, `outbound/proxy.rs` | the proxy and the certificate authorities of an agent, for all its connections |
 //! | `image.rs`, `reference.rs`, `manifest.rs`, `archive.rs` | one image: its name, its parts, the archive of it |
+//! | `registry.rs` | addresses and small documents in a registry |
 //! | `chart.rs` | Helm charts in registries |
 //! | `hosts.rs` | [`HostPattern`]: the only hosts that are asked |
 //! | `archive_check.rs` | [`verify_archive`]: whether an archive still holds what its publisher published |
@@ -63,6 +65,7 @@
 mod answer;
 mod archive;
 mod archive_check;
+mod artifacts;
 mod auth;
 mod challenge;
 mod chart;
@@ -83,17 +86,19 @@ mod proxy;
 mod range;
 mod reach;
 mod reference;
+mod registry;
 mod retry;
 mod signature;
 mod small_file;
 mod store;
 
+pub use answer::requested_pause;
 pub use archive_check::verify_archive;
 pub use checksum::{Checksum, ChecksumError};
 pub use error::{ErrorKind, FetchError};
 pub use fetcher::{Artifact, Environment, Fetched, Fetcher, Options, Signature};
 pub use hosts::HostPattern;
-pub use http::{Pause, client, failure, requested_pause, tls_config, with_remedy};
+pub use http::{Pause, client, failure, tls_config, with_remedy};
 pub use mirror::Mirrors;
 pub use progress::{Change, Event, Totals};
 pub use reach::check_servers;

@@ -11,10 +11,10 @@ use crate::credentials::read_files;
 use crate::error::FetchError;
 use crate::fetcher::{Artifact, Options};
 use crate::http::{Http, Request};
-use crate::image::Place;
 use crate::mirror::{Mirrors, host};
 use crate::progress::Meter;
 use crate::proxy::Proxies;
+use crate::registry::Place;
 use crate::retry::Tries;
 use crate::{manifest, store};
 

@@ -27,11 +27,6 @@ pub struct ImageName {
 }
 
 impl ImageName {
-    /// Whether it is known who signs this image, so that a signature can vouch for it.
-    pub fn has_known_signer(&self) -> bool {
-        crate::signature::signer(self).is_some()
-    }
-
     /// The host that answers for the registry.
     pub(crate) fn host(&self) -> &str {
         if self.registry == DEFAULT { DEFAULT_HOST } else { &self.registry }

@@ -7,10 +7,10 @@ use serde::Deserialize;
 use crate::checksum::Checksum;
 use crate::error::{ErrorKind, FetchError};
 use crate::fetcher::{Fetcher, Signature};
-use crate::image::{Place, document};
 use crate::manifest::ACCEPT;
 use crate::progress::Meter;
 use crate::reference::ImageName;
+use crate::registry::{Place, document};
 use verify::{Annotations, Signer, is_verifiable, verify};
 
 mod file;
@@ -39,8 +39,15 @@ struct Layer {
     annotations: serde_json::Value,
 }
 
+impl ImageName {
+    /// Whether it is known who signs this image, so that a signature can vouch for it.
+    pub fn has_known_signer(&self) -> bool {
+        signer(self).is_some()
+    }
+}
+
 /// Who signs an image, where that is known.
-pub(crate) fn signer(image: &ImageName) -> Option<&'static Signer> {
+fn signer(image: &ImageName) -> Option<&'static Signer> {
     (image.registry == "registry.k8s.io").then_some(&KUBERNETES)
 }
 
