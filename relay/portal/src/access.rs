@@ -4,8 +4,7 @@ use axum::http::StatusCode;
 use qb_model::action::{KeyClass, Role};
 use qb_model::sso::Person;
 
-use crate::error::code;
-use crate::site::Answer;
+use crate::error::{Answer, code};
 use crate::view::Problem;
 
 /// A route of the API with its rule.

@@ -10,6 +10,9 @@ use crate::limits::{MESSAGE_CHARS, SHOWN_CHARS};
 use crate::suggest;
 use crate::view::Problem;
 
+/// The result of a request: a value, or the error that the client gets.
+pub type Answer<T> = Result<T, Problem>;
+
 /// The content type of every error.
 pub const PROBLEM_TYPE: &str = "application/problem+json";
 

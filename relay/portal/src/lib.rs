@@ -22,6 +22,7 @@
 //! | [`view`] | the JSON documents |
 //! | [`error`] | the error codes, and constructors of [`view::Problem`] |
 //! | [`door`] | [`DoorConfig`], and the checks of each request |
+//! | `login` | [`LoginExpected`], [`LoginOk`]: a login before and after its check |
 //! | [`session`] | login nonces and sessions |
 //! | [`sso`] | sessions by single sign-on |
 //! | [`mod@serve`] | listeners, connections, deadlines |
@@ -54,6 +55,7 @@ mod handlers;
 pub mod install;
 pub mod join;
 pub mod limits;
+mod login;
 pub mod openapi;
 mod openapi_payloads;
 mod orgs;

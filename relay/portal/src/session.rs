@@ -15,9 +15,9 @@ use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
 use tokio::time::Instant;
 
-use crate::error::code;
+use crate::error::{Answer, code};
 use crate::limits::{NONCE_LIFE, NONCES, SESSION_IDLE, SESSION_MAX, SESSIONS, SESSIONS_KEY};
-use crate::site::{Answer, LoginOk};
+use crate::login::LoginOk;
 use crate::view::{Problem, SessionView};
 
 /// SHA-256 of a session token, by which the door finds the session.

@@ -6,15 +6,15 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
-use qb_model::action::Role;
 use qb_model::attest::Attestation;
 use qb_model::history::Period;
 use qb_model::sso::Person;
-use qb_model::{Digest, IntentId, Name, Nonce, PublicKey, SiteId};
+use qb_model::{Digest, IntentId, Name, SiteId};
 
 use crate::access::KeyRights;
+pub use crate::error::Answer;
 use crate::limits::EVENT_STREAMS;
-use crate::sso::SsoSession;
+pub use crate::login::{LoginExpected, LoginOk};
 use crate::tunnel::Upgrading;
 use crate::view::{
     AdminView, AlertView, AuditExport, BundleProgress, BundleView, ClusterView, DownloadRequest,
@@ -26,9 +26,6 @@ use crate::view::{
     AlertRulesView, BackupTargetsView, CareView, ChannelView, ManifestView, ServiceLogView, SsoLogin,
     WorkloadsView,
 };
-
-/// The result of a request: a value, or the error that the client gets.
-pub type Answer<T> = Result<T, Problem>;
 
 /// A file that is being transferred.
 pub struct Upload {
@@ -60,30 +57,6 @@ pub enum IntentKey {
     Digest(Digest),
     /// By its id. If several intents have the same id, the latest is meant.
     Id(IntentId),
-}
-
-/// The values that a signed login must contain.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LoginExpected {
-    /// The door's origin that the client connected to.
-    pub origin: String,
-    /// The key of the node that answers.
-    pub server_key: PublicKey,
-    /// The nonce that this door issued. It is invalid from now on.
-    pub nonce: Nonce,
-}
-
-/// A successful login.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LoginOk {
-    /// The admin.
-    pub admin: Name,
-    /// The admin's role at the login. A request is checked against [`Site::key_rights`].
-    pub role: Role,
-    /// The key that signed.
-    pub key: PublicKey,
-    /// Set for a login by single sign-on. Its key then has no rights of its own, whoever lists it.
-    pub sso: Option<SsoSession>,
 }
 
 /// Everything that the API needs of a site. Methods read a local copy of the state, or query the mesh with their own

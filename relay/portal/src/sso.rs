@@ -15,7 +15,9 @@ use qb_model::{Digest, Millis, Name};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-use crate::site::{Answer, LoginExpected, LoginOk};
+use crate::error::Answer;
+pub use crate::login::SsoSession;
+use crate::login::{LoginExpected, LoginOk};
 use crate::view::Problem;
 
 /// How long a login or an order waits for the provider's new key: the shortest pause between a machine's fetches, and the update.
@@ -43,17 +45,6 @@ fn token_part(credential: &Credential, at: usize) -> Option<Value> {
     let bytes = credential.to_bytes();
     let part = bytes.get(64..)?.split(|byte| *byte == b'.').nth(at)?;
     serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok()
-}
-
-/// What a session by single sign-on has besides its key.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SsoSession {
-    /// The key with its ID token. It is shared, so that the provider's signature is verified once.
-    pub credential: Arc<Credential>,
-    /// Identifies the person in limits. It covers the provider's key, because any site can claim any issuer and subject.
-    pub person: Digest,
-    /// At a relay, the org whose sites name the person and keep the session valid.
-    pub org: Option<Name>,
 }
 
 impl LoginOk {
