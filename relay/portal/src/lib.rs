@@ -12,7 +12,8 @@
 //!
 //! | path | contents |
 //! |---|---|
-//! | [`router`] | all routes with their rules, and the layers around them |
+//! | `routes` | all routes with their rules |
+//! | [`router`] | the layers around them |
 //! | [`access`] | the rules: roles, classes of keys, what a relay may request |
 //! | `handlers` | the handlers of the routes, and the checks of their input |
 //! | [`site`] | [`Site`]: the interface to the program that has the site's state |
@@ -62,6 +63,7 @@ mod orgs;
 mod pages;
 pub mod paths;
 pub mod router;
+mod routes;
 pub mod serve;
 pub mod session;
 pub mod site;

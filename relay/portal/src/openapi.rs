@@ -5,7 +5,7 @@ use utoipa::OpenApi;
 
 use crate::error::PROBLEM_TYPE;
 use crate::handlers::{certificate, events, fleets, join, login, meta, orgs, reads, tunnel, writes};
-use crate::{bundle_pieces, fleet_bundles, openapi_payloads, router, view};
+use crate::{bundle_pieces, fleet_bundles, openapi_payloads, routes, view};
 
 #[derive(OpenApi)]
 #[openapi(
@@ -165,7 +165,7 @@ fn complete(path: &str, method: &str, operation: &mut Map<String, Value>) {
             list.insert(0, parameter);
         }
     }
-    let route = router::ROUTES.iter().find(|route| (route.method, route.path) == (method, path));
+    let route = routes::ROUTES.iter().find(|route| (route.method, route.path) == (method, path));
     if route.is_none_or(|route| route.who != crate::access::Who::Anybody) {
         operation.insert("security".to_owned(), json!([{ "bearer": [] }]));
     }
