@@ -47,9 +47,10 @@ pub use head::{VerifiedHead, claimed_keys, peek, signed_by};
 pub use intake::{Intake, Received};
 pub use limits::{BACKUP_BYTES, BACKUP_HEAD_BYTES, BUNDLE_BYTES, CHUNK_BYTES, CHUNKS, HEAD_BYTES};
 pub use manifest::{
-    ANY_ARCH, Artifact, ArtifactKind, Chunks, FORMAT, Manifest, Place, manifest_digest, parse_manifest,
+    ANY_ARCH, Artifact, ArtifactKind, BOTH_ARCHES, Chunks, FORMAT, Manifest, Place, manifest_digest,
+    parse_manifest,
 };
-pub use merge::{ARCHITECTURES, BOTH_ARCHES, merge, merged_label};
+pub use merge::{ARCHITECTURES, merge, merged_label};
 
 use qb_model::ids::Digest;
 

@@ -13,11 +13,12 @@ use super::limits::{
     ARTIFACTS, BACKUP_BYTES, BACKUP_DRIVER, BUNDLE_BYTES, CHUNK_BYTES, ENVELOPE_BYTES, LINE_BYTES,
     MANIFEST_BYTES, RATIO, UNPACKED_BYTES,
 };
-use super::merge::BOTH_ARCHES;
 use crate::RelPath;
 
 /// The value of `arch` for bundles that fit every machine.
 pub const ANY_ARCH: &str = "any";
+/// The value of `arch` for bundles that have artifacts for each of [`super::ARCHITECTURES`].
+pub const BOTH_ARCHES: &str = "x86_64+aarch64";
 /// The `v` of a manifest.
 pub const FORMAT: u16 = 2;
 

@@ -8,10 +8,7 @@ use qb_model::ids::Version;
 use super::build::{Label, Tally, Unsigned};
 use super::contents::Contents;
 use super::error::BundleError;
-use super::manifest::{ANY_ARCH, Artifact, Manifest};
-
-/// The value of `arch` for bundles that have artifacts for each of [`ARCHITECTURES`].
-pub const BOTH_ARCHES: &str = "x86_64+aarch64";
+use super::manifest::{ANY_ARCH, Artifact, BOTH_ARCHES, Manifest};
 /// The architectures, as `uname -m` names them.
 pub const ARCHITECTURES: [&str; 2] = ["x86_64", "aarch64"];
 /// What the names of artifacts begin with in a bundle for both.
