@@ -121,6 +121,17 @@ pub(crate) fn to_text(document: &Value) -> Result<String, String> {
     }
 }
 
+/// Changes a document in YAML. None if that leaves it as it is.
+pub(crate) fn edit(
+    text: &str,
+    change: impl FnOnce(&mut Value) -> Result<(), String>,
+) -> Result<Option<String>, String> {
+    let before = single(text)?;
+    let mut after = before.clone();
+    change(&mut after)?;
+    (after != before).then(|| to_text(&after)).transpose()
+}
+
 fn marker(number: usize) -> String {
     format!("qb-quoted-{number}-text")
 }

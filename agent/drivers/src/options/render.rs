@@ -9,6 +9,7 @@ use super::inherited::{self, FLAG as ENCRYPTION_FLAG, Inherited};
 use super::keyring::Keyring;
 use super::table::{AUDIT, CIS, IMAGE_CLEANUP, KUBELET_CERTIFICATES, POD_SECURITY, PROFILING};
 use super::{Published, restart};
+use crate::yaml::edit;
 
 /// The components that options concern, as kubeadm names their manifests. The API server comes first.
 pub const COMPONENTS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
@@ -310,17 +311,6 @@ fn volume() -> [(&'static str, Value); 2] {
 
 fn list<'a>(pod: &'a mut Value, path: &str) -> Result<&'a mut Vec<Value>, String> {
     pod.pointer_mut(path).and_then(Value::as_array_mut).ok_or_else(|| format!("it has no list {path}"))
-}
-
-/// Changes a document in YAML. None if that leaves it as it is.
-pub(super) fn edit(
-    text: &str,
-    change: impl FnOnce(&mut Value) -> Result<(), String>,
-) -> Result<Option<String>, String> {
-    let before = crate::yaml::single(text)?;
-    let mut after = before.clone();
-    change(&mut after)?;
-    (after != before).then(|| crate::yaml::to_text(&after)).transpose()
 }
 
 /// Who did what, without the objects themselves: those hold Secrets. Probes, leases and events are left out.

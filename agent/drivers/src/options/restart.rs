@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 
-use super::render::edit;
 use crate::kubeadm::manual_edits::ENDPOINT;
+use crate::yaml::edit;
 
 /// With this flag an API server ends its watches when it is told to stop, and exits once its other requests are answered.
 /// Without it, the watches keep it running until it is killed.
