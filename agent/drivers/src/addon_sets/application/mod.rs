@@ -9,6 +9,7 @@
 //! | file | what |
 //! |---|---|
 //! | `contents.rs` | [`Contents`]: what goes into a bundle |
+//! | `error.rs` | [`ContentsError`]: why objects are refused |
 //! | `hooks.rs` | Helm's hooks |
 //! | `leftovers.rs` | what Helm 3 upgrades and a server-side apply refuses |
 //! | `nulls.rs`, `repeats.rs` | what Helm 3 installs and a server-side apply refuses |
@@ -19,6 +20,7 @@
 //! | `takeover.rs` | the fields of objects that Helm installed |
 
 mod contents;
+mod error;
 #[cfg(test)]
 mod helm_tests;
 mod hooks;
@@ -36,7 +38,8 @@ mod tests;
 
 use serde::{Deserialize, Serialize};
 
-pub use contents::{Contents, ContentsError, parse, read_objects};
+pub use contents::{Contents, parse, read_objects};
+pub use error::ContentsError;
 pub use hooks::{Event, Found, mark_run};
 pub use leftovers::{clearing_patch, omit_cleared};
 pub use nulls::{drop_nulls, may_refuse_null};

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::contents::ContentsError;
+use super::error::ContentsError;
 use super::hooks;
 use crate::addon_sets::rollout::items;
 use crate::addons::Object;
