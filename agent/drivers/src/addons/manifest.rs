@@ -6,7 +6,6 @@ use serde_json::Value;
 use serde_saphyr::{Spanned, UserMessageFormatter};
 
 use super::Object;
-use super::secrets::SecretError;
 use crate::yaml::{self, Dialect};
 
 /// What only an unrendered chart of Helm has between `{{` and `}}`.
@@ -76,6 +75,20 @@ impl Problem {
             Self::Inseparable => "remove directives such as %YAML, and separate objects by a line with ---",
         }
     }
+}
+
+/// Why a Secret cannot be sealed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum SecretError {
+    /// This field of the named Secret is not a map.
+    #[error("in Secret {0}, {1} is not a map of keys to values")]
+    NotAMap(String, &'static str),
+    /// The value of this key is a number, a boolean or a collection.
+    #[error("in Secret {0}, the value of {1} is not a string: put it in quotes")]
+    NotText(String, String),
+    /// The value of this key in `data` is not base64.
+    #[error("in Secret {0}, the value of {1} is not base64: put plain text under stringData instead of data")]
+    NotBase64(String, String),
 }
 
 /// A problem and its place.

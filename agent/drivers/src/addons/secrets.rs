@@ -7,7 +7,7 @@ use qb_model::action::AddonSecrets;
 use qb_model::ids::Name;
 use serde_json::{Map, Value, json};
 
-use super::manifest::{self, ManifestError, Problem, is_secret};
+use super::manifest::{self, ManifestError, Problem, SecretError, is_secret};
 use super::{ADDON_LABEL, Object};
 
 /// The field manager that applies them. Under kubectl's own, the API server would update an annotation with the values.
@@ -18,20 +18,6 @@ const SEALED: &str = "qb.io/sealed";
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 /// What the API server adds to `metadata`, and refuses or compares when it comes back.
 const SERVER_FIELDS: [&str; 4] = ["creationTimestamp", "managedFields", "resourceVersion", "uid"];
-
-/// Why a Secret cannot be sealed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum SecretError {
-    /// This field of the named Secret is not a map.
-    #[error("in Secret {0}, {1} is not a map of keys to values")]
-    NotAMap(String, &'static str),
-    /// The value of this key is a number, a boolean or a collection.
-    #[error("in Secret {0}, the value of {1} is not a string: put it in quotes")]
-    NotText(String, String),
-    /// The value of this key in `data` is not base64.
-    #[error("in Secret {0}, the value of {1} is not base64: put plain text under stringData instead of data")]
-    NotBase64(String, String),
-}
 
 /// `NAMESPACE/NAME`, or `NAME` if it has no namespace.
 pub fn name(secret: &Value) -> String {
