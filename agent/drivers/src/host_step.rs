@@ -5,6 +5,8 @@
 //! action documents its check. Applying an action makes its check succeed; it can be interrupted at any point and
 //! applied again.
 
+mod adoption;
+mod hand_back;
 mod kubeadm;
 mod place;
 
@@ -12,11 +14,11 @@ use qb_model::ids::{Digest, Generation, HostName, Version};
 use qb_model::settings::Subnet;
 use serde::{Deserialize, Serialize};
 
-use crate::kubeadm::adoption::Adoption;
-use crate::kubeadm::hand_back::HandBack;
 use crate::kubeadm::own_services::OwnService;
 use crate::path::RelPath;
 
+pub use adoption::{Adoption, Expected};
+pub use hand_back::HandBack;
 pub use kubeadm::{Kubeadm, KubeadmVerb};
 pub use place::{HostFile, HostPlace};
 

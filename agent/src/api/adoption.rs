@@ -4,8 +4,9 @@
 use std::sync::Arc;
 
 use futures::future::join_all;
+use qb_drivers::host_step::Expected;
 use qb_drivers::kubeadm::adoption::found::Machine;
-use qb_drivers::kubeadm::adoption::judge::{self, Expected, Obstacle, Surveyed};
+use qb_drivers::kubeadm::adoption::judge::{self, Obstacle, Surveyed};
 use qb_drivers::kubeadm::adoption::plan::differences;
 use qb_model::action::{Action, AdoptedNode, NodeRole};
 use qb_model::state::{NodePhase, NodeRecord, SiteState};

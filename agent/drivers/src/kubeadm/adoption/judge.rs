@@ -2,9 +2,9 @@
 
 use qb_model::action::NodeRole;
 use qb_model::ids::{HostName, Name, Version};
-use serde::{Deserialize, Serialize};
 
 use super::found::{Cluster, ControlPlane, Machine};
+use crate::host_step::Expected;
 use crate::kubeadm::{API_SERVER_PORT, Release, TAKES};
 
 /// Bytes that a node needs for a bundle, its unpacked tree and the first backups.
@@ -23,24 +23,6 @@ pub struct Obstacle {
 
 fn obstacle<T>(text: String, remedy: impl Into<String>) -> Result<T, Obstacle> {
     Err(Obstacle { text, remedy: remedy.into() })
-}
-
-/// What an order takes a machine and its cluster for.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Expected {
-    /// The cluster's name in the site.
-    pub cluster: Name,
-    /// The version of its control plane.
-    pub version: Version,
-    /// The name of this machine's Node.
-    pub name: HostName,
-    /// This machine's address in the site.
-    pub address: String,
-    /// All members, this one included.
-    pub members: Vec<(HostName, NodeRole)>,
-    /// Whether qb is to upgrade and maintain the machine.
-    pub is_managed: bool,
 }
 
 /// The name and the role of a machine that runs a node of kubeadm. `host` is what the site calls it.

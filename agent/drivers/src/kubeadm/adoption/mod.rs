@@ -16,14 +16,11 @@ mod tests;
 use qb_model::action::NodeRole;
 use qb_model::assignment::Stage;
 use qb_model::ids::HostName;
-use serde::{Deserialize, Serialize};
 
 use super::{Action, Compiler, NAME, host};
 use crate::DriverError;
-use crate::host_step::HostAction;
-use crate::path::RelPath;
+use crate::host_step::{Adoption, Expected, HostAction};
 use crate::step::StepAction;
-use judge::Expected;
 
 /// Who made the cluster of a host.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -36,38 +33,6 @@ pub enum Origin {
         /// Whether its control plane's images come from another registry than those of bundles.
         has_own_registry: bool,
     },
-}
-
-/// A step on an adopted host. Each compares by itself, and can be interrupted and repeated.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "step", rename_all = "kebab-case", deny_unknown_fields)]
-pub enum Adoption {
-    /// Examines the host, and records it as adopted if it is as expected. From then on nothing resets it.
-    Check {
-        /// What the order says.
-        expected: Expected,
-    },
-    /// Lets the executor's loops find the node.
-    Watch {
-        /// Its IP address.
-        address: String,
-        /// Its slot, which gives it its turns.
-        slot: u16,
-    },
-    /// Records that the node may be upgraded and maintained.
-    Manage,
-    /// Refuses if the cluster has a control plane node that is not a member.
-    CheckMembers {
-        /// The members.
-        members: Vec<(HostName, NodeRole)>,
-    },
-    /// Replaces kubelet, kubeadm and kubectl with those of a tree, and restarts the kubelet.
-    Programs {
-        /// The tree.
-        tree: RelPath,
-    },
-    /// Hides the node from the executor's loops, and deletes qb's roles and bindings.
-    Forget,
 }
 
 fn step(title: &str, step: Adoption) -> Action {

@@ -5,8 +5,9 @@ use qb_model::ids::Digest;
 use serde_json::json;
 
 use super::found::{Cluster, ControlPlane, Kubelet, Machine, NodeSummary};
-use super::judge::{Expected, Surveyed, check, judge};
+use super::judge::{Surveyed, check, judge};
 use super::plan::differences;
+use crate::host_step::Expected;
 
 const API_SERVER: &str = "spec:\n  containers:\n  - image: registry.k8s.io/kube-apiserver:v1.33.4\n    \
     command: [kube-apiserver, --advertise-address=10.0.0.1, --secure-port=6443]\n";

@@ -11,13 +11,11 @@ mod duties;
 pub mod shared;
 
 use qb_model::action::NodeRole;
-use qb_model::ids::HostName;
-use serde::{Deserialize, Serialize};
 
 use super::own_services::OwnService;
 use super::{Action, Compiler, host};
 use crate::DriverError;
-use crate::host_step::{HostAction, HostFile, HostPlace};
+use crate::host_step::{HandBack, HostAction, HostFile, HostPlace};
 pub use duties::duties;
 
 /// Where the cluster's directory goes, below `/`. The package's scripts know this path, too.
@@ -28,26 +26,6 @@ pub const NOTE: &str = "RELEASED.md";
 pub const NETWORK_UNIT: &str = "kubernetes-network.service";
 /// That script writes this file, below `/`, when it has read the Nodes and set everything up.
 pub const NETWORK_READY: &str = "run/kubernetes-network/ready";
-
-/// A step of handing back. Each compares by itself, and can be interrupted and repeated.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "step", rename_all = "kebab-case", deny_unknown_fields)]
-pub enum HandBack {
-    /// Copies the cluster's directory to [`HOME`].
-    Copy,
-    /// Changes the cluster itself, unless another control plane node has: see [`shared`].
-    Share {
-        /// The names of the members, with their slots.
-        members: Vec<(HostName, u16)>,
-    },
-    /// Has this node's controller manager give new nodes their pod ranges, and waits until it runs so.
-    AllocateRanges,
-    /// Starts [`NETWORK_UNIT`], and waits for [`NETWORK_READY`].
-    StartNetwork,
-    /// Points the units at [`HOME`], and replaces the cluster's directory with a link there. The executor then has no
-    /// cluster any more.
-    Switch,
-}
 
 impl Compiler<'_> {
     pub(super) fn hand_back(&self) -> Result<Vec<Action>, DriverError> {

@@ -171,7 +171,7 @@ fn allows(work: &Work, is_managed: bool) -> bool {
         Work::Backup(_) | Work::Bindings(_) | Work::Logs | Work::Guard { .. } => true,
         Work::PlanManualEdits | Work::PlanRemovedApis(_) => true,
         Work::Step(A::Adoption { step }) => {
-            is_managed || !matches!(step, qb_drivers::kubeadm::adoption::Adoption::Programs { .. })
+            is_managed || !matches!(step, qb_drivers::host_step::Adoption::Programs { .. })
         }
         Work::Step(A::Select { .. }) => true,
         Work::Step(A::Kubeadm(run)) => {

@@ -2,9 +2,9 @@
 
 use qb_drivers::access::BINDING_LABEL;
 use qb_drivers::grants;
+use qb_drivers::host_step::{Adoption, Expected};
 use qb_drivers::kubeadm::API_SERVER_PORT;
-use qb_drivers::kubeadm::adoption::Adoption;
-use qb_drivers::kubeadm::adoption::judge::{self, Expected, Obstacle};
+use qb_drivers::kubeadm::adoption::judge::{self, Obstacle};
 use qb_drivers::kubeadm::adoption::plan::ROLES;
 
 use super::{FILE, Record, programs, survey};

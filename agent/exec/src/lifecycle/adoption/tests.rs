@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use qb_drivers::kubeadm::adoption::Adoption;
+use qb_drivers::host_step::Adoption;
 
 use super::*;
 

@@ -13,8 +13,9 @@ pub(crate) mod home;
 use std::path::Path;
 use std::time::Duration;
 
+use qb_drivers::host_step::HandBack;
 use qb_drivers::kubeadm::hand_back::shared::{ALLOCATE, kubelet_patch};
-use qb_drivers::kubeadm::hand_back::{HandBack, NETWORK_READY, NETWORK_UNIT};
+use qb_drivers::kubeadm::hand_back::{NETWORK_READY, NETWORK_UNIT};
 use qb_model::assignment::{Assignment, Stage};
 use qb_model::basics::driver::capabilities;
 
