@@ -13,11 +13,9 @@ use qb_model::statement::{NodeCommand, SignedBytes, Statement as _};
 use qb_model::token::Entry;
 use qb_model::{NodeId, sentence};
 use qb_portal::limits::AUDIT_LINK_BYTES;
-use qb_portal::view::{AuditExport, AuditView, Problem};
-use qb_portal::{Answer, Site as _};
+use qb_portal::view::AuditView;
 
 use super::intents;
-use super::site::AgentSite;
 use crate::site::records;
 
 /// A record in the form of the export: base64 of postcard.
@@ -46,30 +44,14 @@ fn shows_its_effect(record: &AuditRecord) -> bool {
     })
 }
 
-/// A part of the audit log. Only `with_archive` does it reach back beyond the replicated state.
-pub(super) async fn export(
-    site: &AgentSite,
-    from: u64,
-    limit: u32,
-    with_archive: bool,
-) -> Answer<AuditExport> {
-    let failed =
-        |why| Problem::unavailable("Cannot read the audit archive", why, "use another door of the site");
-    let archived = if with_archive {
-        site.with.archive.records(from, limit as usize).await.map_err(failed)?
-    } else {
-        None
-    };
-    let state = site.with.node.site();
-    let (id, head) = (state.site(), state.chain_head().1);
-    let records = tokio::task::spawn_blocking(move || page(&state, archived.as_deref(), from, limit)).await;
-    let records = records.map_err(|_| Problem::internal("Reading the audit"))?;
-    Ok(AuditExport { v: 1, site: id, charter: site.charter().await?, records, head })
-}
-
 /// Up to `limit` records from number `from` on: the `archived` ones if there are any, or else those of the state. The page
 /// ends early with the record that reaches [`AUDIT_LINK_BYTES`] of JSON. Call it on a thread for blocking work.
-fn page(state: &SiteState, archived: Option<&[AuditRecord]>, from: u64, limit: u32) -> Vec<AuditView> {
+pub(super) fn page(
+    state: &SiteState,
+    archived: Option<&[AuditRecord]>,
+    from: u64,
+    limit: u32,
+) -> Vec<AuditView> {
     let recent = state.audit().iter().map(AsRef::as_ref).filter(|record| record.index >= from);
     let records = archived.map_or_else(|| Vec::from_iter(recent.take(limit as usize)), Vec::from_iter);
     let (mut page, mut bytes) = (Vec::new(), 0);

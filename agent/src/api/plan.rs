@@ -2,6 +2,7 @@
 //! nothing.
 
 mod adoption;
+mod agents;
 mod disruption;
 mod volumes;
 
@@ -22,7 +23,7 @@ use qb_model::{Digest, Generation, Millis, Name, NodeId, Version, sentence};
 use qb_portal::view::{Head, PlanView, PlannedNode, PlannedStage, Problem};
 use sha2::{Digest as _, Sha256};
 
-use super::{addons, sso_plan, upgrades};
+use super::{addons, sso_plan};
 
 /// The state of the site for which an intent is planned.
 pub struct Planner<'a> {
@@ -175,7 +176,7 @@ impl Planner<'_> {
                     .push(format!("- node {host}  revoked permanently: its key cannot be authorized again"));
             }
             Action::AgentUpgrade { version, first, batch, .. } => {
-                view.changes = upgrades::planned(self, version, first, *batch);
+                view.changes = agents::planned(self, version, first, *batch);
             }
             Action::SsoSet { .. }
             | Action::SsoKeys { .. }

@@ -365,12 +365,12 @@ impl Site for AgentSite {
 
     async fn audit(&self, from: u64, limit: u32) -> Answer<AuditExport> {
         await_recent_head(&self.with.node).await;
-        super::audit::export(self, from, limit, false).await
+        self.audit_export(from, limit, false).await
     }
 
     async fn audit_archive(&self, from: u64, limit: u32) -> Answer<AuditExport> {
         await_recent_head(&self.with.node).await;
-        super::audit::export(self, from, limit, true).await
+        self.audit_export(from, limit, true).await
     }
 
     async fn alerts(&self) -> Answer<Vec<AlertView>> {

@@ -1,17 +1,14 @@
 //! Upgrades of agents and clusters as the API shows them. Pure.
 
-use std::collections::BTreeSet;
-
-use qb_model::plan::upgrade::{UpgradeInput, waiting_on, waves};
+use qb_model::plan::upgrade::{UpgradeInput, waiting_on};
 use qb_model::state::{Cluster, NodeUpgrade, SiteState, UpgradePhase};
 use qb_model::waiting::WaitingOn;
-use qb_model::{Millis, NodeId, Version};
+use qb_model::{Millis, NodeId};
 use qb_portal::view::{
     AgentUpgradeState, AgentUpgradeView, ClusterUpgradeState, ClusterUpgradeView, NodeUpgradeState,
     NodeUpgradeView,
 };
 
-use super::plan::Planner;
 use super::views::SiteData;
 
 /// What the upgrade of the agents waits for. This node does not know since when the leader has received
@@ -88,40 +85,4 @@ pub fn of_node(state: &SiteState, node: &NodeId) -> Option<NodeUpgradeView> {
         (None, None) if upgrade.phase == UpgradePhase::Done => return None,
         (None, None) => view(NodeUpgradeState::Waits, None, None),
     })
-}
-
-/// The plan of an upgrade of agents: one line for each group of nodes that is upgraded together.
-pub fn planned(planner: &Planner<'_>, version: &Version, first: &[NodeId], batch: u16) -> Vec<String> {
-    let state = planner.state;
-    let voters: BTreeSet<NodeId> = planner.raft.voters.values().copied().collect();
-    let input = UpgradeInput {
-        state,
-        board: planner.board,
-        leader: planner.raft.leader,
-        voters: &voters,
-        changing: planner.raft.joint,
-        watching: state.log_time(),
-        now: state.log_time(),
-    };
-    let runs = |node: &NodeId| planner.board.get(node).map(|h| h.report.facts.agent.clone());
-    let host = |node: &NodeId| {
-        let name = state.node(node).map(|n| n.host.to_string()).unwrap_or_default();
-        match runs(node) {
-            Some(runs) => format!("{name} ({runs})"),
-            None => format!("{name} (offline: upgraded when it returns)"),
-        }
-    };
-    let waves = waves(&input, first, batch);
-    let mut lines =
-        vec![format!("~ agents  > {version}, {} nodes in {} waves", state.nodes().len(), waves.len())];
-    lines.extend(waves.iter().enumerate().map(|(at, wave)| {
-        let nodes = wave.nodes.iter().map(host).collect::<Vec<_>>().join(", ");
-        let how = match (wave.votes, wave.leads) {
-            (_, true) => "  leader: transfers leadership first",
-            (true, false) => "  voter: upgraded alone",
-            _ => "",
-        };
-        format!("~ wave {}  {nodes}{how}", at + 1)
-    }));
-    lines
 }

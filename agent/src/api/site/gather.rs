@@ -4,17 +4,40 @@ use qb_model::history::Period;
 use qb_model::waiting::WaitingOn;
 use qb_model::{HostName, NodeId};
 use qb_notify::Metrics;
+use qb_portal::Site as _;
 use qb_portal::site::Answer;
-use qb_portal::view::{AlertView, DoorView, HistoryView, Problem};
+use qb_portal::view::{AlertView, AuditExport, DoorView, HistoryView, Problem};
 
 use super::AgentSite;
-use crate::api::member_knocks;
 use crate::api::metrics::{self, Endpoint};
 use crate::api::views::{self, SiteData};
+use crate::api::{audit, member_knocks};
 use crate::messages::Waiting;
 use crate::monitor::{alerts, board, history};
 
 impl AgentSite {
+    /// A part of the audit log. Only `with_archive` does it reach back beyond the replicated state.
+    pub(super) async fn audit_export(
+        &self,
+        from: u64,
+        limit: u32,
+        with_archive: bool,
+    ) -> Answer<AuditExport> {
+        let failed =
+            |why| Problem::unavailable("Cannot read the audit archive", why, "use another door of the site");
+        let archived = if with_archive {
+            self.with.archive.records(from, limit as usize).await.map_err(failed)?
+        } else {
+            None
+        };
+        let state = self.with.node.site();
+        let (id, head) = (state.site(), state.chain_head().1);
+        let records =
+            tokio::task::spawn_blocking(move || audit::page(&state, archived.as_deref(), from, limit)).await;
+        let records = records.map_err(|_| Problem::internal("Reading the audit"))?;
+        Ok(AuditExport { v: 1, site: id, charter: self.charter().await?, records, head })
+    }
+
     pub(super) fn door(&self) -> DoorView {
         DoorView {
             node: self.with.node.id(),
