@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use qb_mesh::Lane;
 use qb_model::alerts::Rule;
-use qb_model::fleet::report::{ReportProof, SiteReport};
-use serde::{Deserialize, Serialize};
-use tokio::sync::Mutex;
+use qb_model::fleet::report::ReportProof;
+use serde::Serialize;
 
-use super::member_knocks;
+use super::last_report::ReportTexts;
 use super::services::Services;
 use super::views::SiteData;
 use crate::messages::kind;
@@ -21,38 +20,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const CATCH_UP: Duration = Duration::from_secs(1);
 /// Deadline of the request to a voter.
 const DEADLINE: Duration = Duration::from_secs(5);
-
-/// A signed report and its proof, as the JSON that a relay stores.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReportTexts {
-    /// A [`qb_model::fleet::report::SignedReport`].
-    pub report: String,
-    /// A [`ReportProof`].
-    pub proof: String,
-}
-
-/// The last report that this node signed, and the last one that it provided.
-#[derive(Default)]
-pub struct LastReport {
-    signed: Mutex<Option<(SiteReport, ReportTexts)>>,
-    provided: parking_lot::Mutex<Revisions>,
-}
-
-/// Numbers the results of [`current`], whoever asked. A relay asks between the checks of [`watch`], so two equal checks do
-/// not show that the relay is up to date.
-#[derive(Default)]
-struct Revisions {
-    report: Option<String>,
-    number: u64,
-}
-
-impl Revisions {
-    fn record(&mut self, report: Option<&str>) {
-        if self.number == 0 || self.report.as_deref() != report {
-            *self = Self { report: report.map(str::to_owned), number: self.number + 1 };
-        }
-    }
-}
 
 /// The site's report. It stays the same until a new one is due. None if no voter answers.
 pub async fn current(services: &Services) -> Option<ReportTexts> {
@@ -84,7 +51,7 @@ pub(super) async fn sign(services: &Services, applied: u64) -> Result<ReportText
     let chain = voters.ok_or("this node is not among the signed voters")?.chain;
     node.wait_state(CATCH_UP, |state| state.applied() >= applied).await;
     let firing = alerts::list(&services.alerts).await;
-    let waiting = member_knocks::collect(services).await;
+    let waiting = services.member_knocks.collect(&services.knocks).await;
     // Held from here on, so that an earlier state never replaces a later one.
     let mut last = services.fleet_report.signed.lock().await;
     let board = board::latest(node).await;
@@ -131,27 +98,6 @@ pub async fn watch(services: &Services, on_change: impl Fn()) {
         if revision != announced {
             announced = revision;
             on_change();
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::Revisions;
-
-    #[test]
-    fn a_result_between_two_equal_checks_is_a_change() {
-        let table: [(&[Option<&str>], u64); 5] = [
-            (&[None], 1),
-            (&[None, None], 1),
-            (&[Some("a"), Some("a")], 1),
-            (&[None, Some("a"), None], 3),
-            (&[Some("a"), None, Some("a")], 3),
-        ];
-        for (results, expected) in table {
-            let mut revisions = Revisions::default();
-            results.iter().for_each(|report| revisions.record(*report));
-            assert_eq!(revisions.number, expected, "{results:?}");
         }
     }
 }

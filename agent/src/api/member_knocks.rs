@@ -10,7 +10,7 @@ use qb_model::NodeId;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::services::Services;
+use crate::membership::knock::server::KnockListener;
 use crate::messages::{Waiting, kind};
 
 /// How long a list of nodes waits for answers. A member of a LAN answers in milliseconds.
@@ -19,25 +19,6 @@ const MAX_WAIT: Duration = Duration::from_millis(100);
 const ASKED_FOR_KNOCKS: usize = 12;
 /// Deadline of such a request.
 const KNOCKS_DEADLINE: Duration = Duration::from_secs(2);
-
-/// The machines that knock at this node and at its connected peers. One that knocks at several is listed several times.
-pub(super) async fn collect(services: &Services) -> Vec<Waiting> {
-    let node = &services.node;
-    // A connection outlasts a machine that fell silent by several seconds.
-    let is_there = |member: &NodeId| node.board().gone(member).is_none();
-    let members: Vec<NodeId> = node.connected().into_iter().filter(is_there).take(ASKED_FOR_KNOCKS).collect();
-    let ask = |member: NodeId| {
-        let node = node.clone();
-        async move { node.request(member, kind::KNOCKS, &(), KNOCKS_DEADLINE).await.ok() }
-    };
-    let mut all = services.member_knocks.gather(&members, ask).await;
-    all.truncate(10_000);
-    let state = node.site();
-    let mut knocks = services.knocks.knocks();
-    knocks.prune(node.site_now(), |n| !state.nodes().contains_key(n));
-    all.extend(knocks.list());
-    all
-}
 
 /// What a member said last.
 #[derive(Default)]
@@ -54,6 +35,26 @@ struct Member {
 pub struct MemberKnocks(Mutex<BTreeMap<NodeId, Member>>);
 
 impl MemberKnocks {
+    /// The machines that knock at this node and at its connected peers. One that knocks at several is listed several times.
+    pub(super) async fn collect(self: &Arc<Self>, listener: &KnockListener) -> Vec<Waiting> {
+        let node = &listener.node;
+        // A connection outlasts a machine that fell silent by several seconds.
+        let is_there = |member: &NodeId| node.board().gone(member).is_none();
+        let members: Vec<NodeId> =
+            node.connected().into_iter().filter(is_there).take(ASKED_FOR_KNOCKS).collect();
+        let ask = |member: NodeId| {
+            let node = node.clone();
+            async move { node.request(member, kind::KNOCKS, &(), KNOCKS_DEADLINE).await.ok() }
+        };
+        let mut all = self.gather(&members, ask).await;
+        all.truncate(10_000);
+        let state = node.site();
+        let mut knocks = listener.knocks();
+        knocks.prune(node.site_now(), |n| !state.nodes().contains_key(n));
+        all.extend(knocks.list());
+        all
+    }
+
     /// The machines that knock at these members. `ask` requests them from one member; `None` if it does not answer.
     pub async fn gather<F>(self: &Arc<Self>, members: &[NodeId], ask: impl Fn(NodeId) -> F) -> Vec<Waiting>
     where

@@ -23,7 +23,7 @@
 //! | `site` | implements `qb_portal::Site`: one function for each route |
 //! | `prometheus` | the metrics port |
 //! | `export` | remote write, and the stream to a SIEM |
-//! | `fleet_report` | the signed report for the fleet |
+//! | `fleet_report` `last_report` | the signed report for the fleet, and what is remembered of it |
 //! | `fleet_sync` | takes the fleet log from a relay, and answers with results and the report |
 //! | `services` | the parts of the agent that answer requests |
 //! | `first_reports` | lets plans and preflight wait for new members |
@@ -43,6 +43,7 @@ mod fleet_sync;
 mod hand_back;
 mod inspection;
 pub mod intents;
+pub mod last_report;
 mod manual_edits;
 pub mod member_knocks;
 mod metrics;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::fleet_report::LastReport;
+use super::last_report::LastReport;
 use super::member_knocks::MemberKnocks;
 use crate::cluster::backup_targets::BackupTargets;
 use crate::cluster::balancer::ApiServers;

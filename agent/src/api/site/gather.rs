@@ -9,9 +9,9 @@ use qb_portal::site::Answer;
 use qb_portal::view::{AlertView, AuditExport, DoorView, HistoryView, Problem};
 
 use super::AgentSite;
+use crate::api::audit;
 use crate::api::metrics::{self, Endpoint};
 use crate::api::views::{self, SiteData};
-use crate::api::{audit, member_knocks};
 use crate::messages::Waiting;
 use crate::monitor::{alerts, board, history};
 
@@ -67,7 +67,7 @@ impl AgentSite {
     /// The nodes that wait for admission, as this node and its connected peers know them.
     async fn waiting(&self) -> Vec<Waiting> {
         let node = &self.with.node;
-        let mut all = member_knocks::collect(&self.with).await;
+        let mut all = self.with.member_knocks.collect(&self.with.knocks).await;
         let state = node.site();
         if state.node(&node.id()).is_none() && !state.tombstones().contains_key(&node.id()) {
             all.push(self.myself());
