@@ -1,6 +1,7 @@
 //! Copies the segments of the site's audit archive to a backup target, sealed like the site's backups.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Result;
@@ -10,7 +11,6 @@ use qb_targets::{Listing, Store, StoredCopy};
 use sha2::{Digest as _, Sha256};
 use tempfile::NamedTempFile;
 
-use super::backup_targets::OUTGOING;
 use crate::context::files;
 use crate::context::node::Node;
 use crate::site::archive::Archive;
@@ -18,12 +18,14 @@ use crate::site::archive::Archive;
 /// Most segments that are sent in one round, so that a long history does not hold up backups.
 const AT_ONCE: usize = 16;
 
-/// Sends the oldest of the `due` segments that the target lacks. Returns whether none is left.
+/// Sends the oldest of the `due` segments that the target lacks, each sealed in `folder` first.
+/// Returns whether none is left.
 pub(super) async fn send(
     node: &Node,
     archive: &Arc<Archive>,
     (store, listed): (&Store, &Listing),
     due: &[Span],
+    folder: &Path,
 ) -> Result<bool> {
     let stored = listed.segments.iter().filter(|copy| !listed.is_hidden(copy));
     let stored = BTreeSet::from_iter(stored.filter_map(|copy| Span::parse(copy.segment.as_ref()?)));
@@ -33,7 +35,7 @@ pub(super) async fn send(
         let Some(segment) = archive.segment(span.first).await?.filter(|it| it.span() == **span) else {
             continue;
         };
-        let (state, taken, folder) = (node.site(), node.site_now(), node.config.state.join(OUTGOING));
+        let (state, taken, folder) = (node.site(), node.site_now(), folder.to_owned());
         let site = StoredCopy::site_of(state.name(), state.site());
         let seal = move || {
             files::make_dir(&folder)?;

@@ -311,7 +311,8 @@ impl BackupTargets {
         written.note = hidden.or(written.kept.values().find_map(|kept| kept.note)).or(written.note);
         // Last, since backups are more urgent, and deletions may have made room.
         result?;
-        let sent = audit_copies::send(node, &self.archive, (&store, &listed), &due.audit).await;
+        let folder = node.config.state.join(OUTGOING);
+        let sent = audit_copies::send(node, &self.archive, (&store, &listed), &due.audit, &folder).await;
         written.lacks_segments = !sent.context("the audit archive")?;
         Ok(())
     }
