@@ -16,7 +16,7 @@ use qb_model::statement::Statement as _;
 use qb_model::{Digest, NodeId};
 
 use crate::api::services::Services;
-use crate::cluster::maintenance::check_window;
+use crate::cluster::window::check_window;
 use crate::membership::bootstrap;
 use crate::messages::Propose;
 use crate::site::{screening, settings};

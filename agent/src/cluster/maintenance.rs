@@ -12,10 +12,10 @@ use qb_model::board::{Board, MaintenanceProgress, MaintenanceStep};
 use qb_model::plan::maintenance::{Turns, is_joining};
 use qb_model::state::SiteState;
 use qb_model::{Digest, Millis};
-use qb_notify::Window;
 use tokio::sync::watch;
 
 use super::grounds;
+use super::window::check_window;
 use crate::context::executor::seal_record;
 use crate::context::node::Node;
 use crate::context::{events, files};
@@ -39,15 +39,6 @@ const ANNOUNCE_DEADLINE: Duration = Duration::from_secs(1);
 /// Pause after this machine has joined its cluster. Others skipped it until then, and one that has just begun needs time
 /// to report that.
 const PAUSE_AFTER_JOIN: Duration = Duration::from_secs(15);
-
-/// Fails with the reason unless a window is open.
-pub(crate) fn check_window(text: &str, now: Millis) -> Result<(), String> {
-    match Window::parse(text) {
-        Ok(window) if window.contains(now) => Ok(()),
-        Ok(_) => Err(format!("for the window {text}")),
-        Err(error) => Err(format!("for a valid maintenance window: {error}")),
-    }
-}
 
 /// When somebody last touched the file `consent`, which lies beside the hold file. Not looked for unless the site asks.
 pub(crate) fn consent(node: &Node) -> Option<Millis> {

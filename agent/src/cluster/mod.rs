@@ -21,6 +21,7 @@
 //! | `role_bindings` `labels_and_addons` | one control plane member applies what is ordered for the whole cluster |
 //! | `permits` | asks the site for permits to disrupt this machine |
 //! | `maintenance` | waits for this machine's turn to be drained, updated or restarted |
+//! | `window` | whether a maintenance window is open |
 //! | `declared_off` | has the pods of a machine taken over that a person declared off |
 //! | `node_settings` | has the settings of this machine applied, in a cluster or not |
 //! | `healing` | submits the steps of healing as the leader, and has its cordons set |
@@ -65,3 +66,4 @@ pub mod successors;
 pub mod tunnel;
 pub mod upkeep;
 pub mod volumes;
+pub(crate) mod window;

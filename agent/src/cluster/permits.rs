@@ -13,7 +13,7 @@ use qb_model::state::SiteState;
 use qb_model::{Millis, NodeId};
 use tokio::time::{Instant, sleep};
 
-use super::maintenance::check_window;
+use super::window::check_window;
 use crate::context::node::Node;
 use crate::messages::{Propose, ProposeAnswer};
 use crate::site::proposals::Proposer;

@@ -19,7 +19,7 @@ use qb_portal::view::{
 
 use super::SiteData;
 use super::queue::Blockers;
-use crate::cluster::maintenance::check_window;
+use crate::cluster::window::check_window;
 use crate::context::text::clean_line;
 use crate::site::held_options;
 
