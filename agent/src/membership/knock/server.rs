@@ -136,7 +136,7 @@ async fn decide(
     }
     let mut hold = HOLD;
     if knock.value().token_use.is_some() && *listener.node.admission.admitted.borrow() {
-        match super::token::submit_use(listener, knock, address).await {
+        match super::token::submit_use(&listener.node, &listener.proposer, knock, address).await {
             // This node's copy of the state may need a moment to show the new member.
             Ok(()) => hold = HOLD_AFTER_TOKEN,
             Err(why) => {

@@ -5,10 +5,8 @@
 //! the use and submits it to the log. Applying that entry checks the token, counts its uses and admits the
 //! node.
 
-use crate::membership::knock::server::KnockListener;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use qb_model::dsse::{SecretKey, Signer as _};
@@ -22,6 +20,7 @@ use crate::context::files;
 use crate::context::files::FileError;
 use crate::context::node::Node;
 use crate::messages::{Propose, ProposeAnswer, TokenRefused};
+use crate::site::proposals::Proposer;
 
 /// Where an administrator puts a token's file. In a packaged installation, `qb-exec pick` moves it into the
 /// state directory before each start.
@@ -161,13 +160,14 @@ fn refused(code: &str, text: &str, remedy: &str) -> TokenRefused {
 /// # Errors
 /// Why the token was refused, for the machine that knocks. An administrator can still authorize it.
 pub async fn submit_use(
-    listener: &Arc<KnockListener>,
+    node: &Node,
+    proposer: &Proposer,
     knock: &Signed<Knock>,
     from: IpAddr,
 ) -> Result<(), TokenRefused> {
-    let entry = sign_entry(&listener.node, knock, from)?;
+    let entry = sign_entry(node, knock, from)?;
     let proposal = Propose::Token(entry);
-    let applied = match listener.proposer.submit(&proposal, DEADLINE).await {
+    let applied = match proposer.submit(&proposal, DEADLINE).await {
         ProposeAnswer::Applied(bytes) => postcard::from_bytes::<Applied>(&bytes).ok(),
         ProposeAnswer::Refused { code, text, remedy } => return Err(TokenRefused { code, text, remedy }),
         _ => None,
