@@ -7,10 +7,11 @@
 //! |---|---|
 //! | `bundles/fetch.rs` | fetches one bundle |
 //! | `bundles/maintenance.rs` | fetches what this node has to store, and deletes what is not used any more |
+//! | `bundles/in_use.rs` | which bundles the site's state names |
 //! | `bundles/ahead.rs` | gets a bundle ready before it is ordered; compresses files, and lets go of those that others hold |
 //! | `bundles/offers.rs` | which bundles of Kubernetes the site has |
 //! | `bundles/fleet.rs` | downloads the bundles that orders of the fleet name |
-//! | `bundles/remote.rs` | lists the bundles of other members |
+//! | `bundles/remote.rs` | asks other members for bundles, and lists theirs |
 //! | `bundles/components.rs` | reads which containerd, runc and CNI plugins a bundle has |
 //! | `bundles/publisher.rs` | says when the publisher of a bundle is no longer trusted |
 //! | `bundles/backups.rs` | copies of clusters' backups on other machines |
@@ -28,6 +29,7 @@ pub(crate) mod components;
 mod copier;
 mod fetch;
 pub mod fleet;
+mod in_use;
 mod maintenance;
 mod offers;
 mod origin;

@@ -23,7 +23,7 @@ use qb_model::state::{Cluster, NodePhase, SiteState};
 use qb_model::{Digest, Name, NodeId};
 
 use super::offers::Offers;
-use super::{Bundles, await_file, fetch, start_fetch, verify_head};
+use super::{Bundles, await_file, fetch, remote, start_fetch, verify_head};
 use crate::context::node::Node;
 use crate::messages::BlobPart;
 use crate::software::store::placement::{self, Holders};
@@ -246,7 +246,7 @@ async fn let_go(bundles: &Bundles, digest: Digest, holders: &[NodeId]) -> Result
     let Some(all) = bundles.store.get(&digest).map(|stored| stored.have()) else { return Ok(()) };
     for holder in holders {
         let (part, deadline) = (BlobPart::Have, fetch::STATUS_DEADLINE);
-        let answer = fetch::ask(&bundles.node, Lane::Control, *holder, &digest, part, deadline).await;
+        let answer = remote::ask(&bundles.node, Lane::Control, *holder, &digest, part, deadline).await;
         if !answer.is_ok_and(|answer| answer.have == all && !answer.wants) {
             let host = fetch::host(&bundles.node, holder);
             return Err(format!("bundle {} stays until {host} has it", digest.short()));

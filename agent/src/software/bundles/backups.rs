@@ -21,9 +21,8 @@ use qb_model::state::SiteState;
 use qb_model::{Digest, Millis, Name, NodeId};
 use qb_portal::view::StoredBackupView;
 
-use super::fetch::CHUNK_DEADLINE;
 use super::push::Receiver;
-use super::remote;
+use super::remote::{self, CHUNK_DEADLINE};
 use super::{publish_arrival, start_fetch};
 use crate::context::files::{self, FileError};
 use crate::software::bundles::Bundles;

@@ -12,7 +12,7 @@ use qb_mesh::Lane;
 use qb_model::{Digest, NodeId};
 use tokio::time::{Instant, timeout};
 
-use super::{Bundles, fetch, remote, serve, verify_head};
+use super::{Bundles, remote, serve, verify_head};
 use crate::messages::{BlobPart, BlobRequest};
 
 /// How long reading may take in all, and one request of it.
@@ -53,7 +53,7 @@ async fn part(
     let answer = if holder == bundles.node.id() {
         serve(bundles, BlobRequest { bundle, part, takes_packed: false }).await?
     } else {
-        fetch::ask(&bundles.node, Lane::Blob, holder, &bundle, part, REQUEST_DEADLINE).await?
+        remote::ask(&bundles.node, Lane::Blob, holder, &bundle, part, REQUEST_DEADLINE).await?
     };
     if !answer.is_packed {
         return Ok(answer.bytes);

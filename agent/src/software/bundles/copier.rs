@@ -10,8 +10,8 @@ use qb_drivers::bundle::{Manifest, packed, peek};
 use qb_mesh::Lane;
 use qb_model::Digest;
 
+use super::Bundles;
 use super::remote::{self, Holders};
-use super::{Bundles, fetch};
 use crate::messages::BlobPart;
 use crate::software::store::{BlobError, Partial};
 
@@ -93,7 +93,7 @@ fn from_member(
     let node = &bundles.node;
     while Instant::now() < ends {
         let member = *holders.lock().get(digest)?.first()?;
-        let request = fetch::ask(node, Lane::Blob, member, digest, BlobPart::Chunk(chunk), CHUNK_DEADLINE);
+        let request = remote::ask(node, Lane::Blob, member, digest, BlobPart::Chunk(chunk), CHUNK_DEADLINE);
         match tokio::runtime::Handle::current().block_on(node.cancel.run_until_cancelled(request))? {
             Ok(answer) if answer.is_packed => return packed::unpack(&answer.bytes),
             Ok(answer) => return Some(answer.bytes),

@@ -13,17 +13,14 @@ use qb_model::{Digest, NodeId};
 use tokio::sync::watch;
 
 use super::copier::Copier;
-use super::maintenance::references;
+use super::in_use::references;
 use super::origin::Origin;
-use super::remote::holders;
+use super::remote::{CHUNK_DEADLINE, ask, holders};
 use super::{Fetching, RETRY_PAUSE, publishers, verify_head};
 use crate::context::node::Node;
-use crate::messages::{BlobAnswer, BlobPart, BlobRequest, kind};
+use crate::messages::BlobPart;
 use crate::software::bundles::Bundles;
 use crate::software::store::Partial;
-
-/// Deadline of a request for a chunk or a head: 1 MiB at 1 Mbit/s, and the wait behind other requests.
-pub(super) const CHUNK_DEADLINE: Duration = Duration::from_secs(30);
 /// The longest deadline, for slower lines: the most that the mesh allows.
 const SLOW_CHUNK_DEADLINE: Duration = Duration::from_secs(120);
 /// Deadline of a request for the status of a node.
@@ -209,18 +206,6 @@ fn likeliest(connected: BTreeSet<NodeId>, voters: &[NodeId], reporting: &BTreeSe
     all.sort_by_key(|peer| (!voters.contains(peer), !reporting.contains(peer)));
     all.truncate(MAX_ASKED);
     all
-}
-
-pub(super) async fn ask(
-    node: &Node,
-    lane: Lane,
-    peer: NodeId,
-    bundle: &Digest,
-    part: BlobPart,
-    deadline: Duration,
-) -> Result<BlobAnswer, String> {
-    let request = BlobRequest { bundle: *bundle, part, takes_packed: true };
-    node.request_on(lane, peer, kind::BLOB, &request, deadline).await.map_err(|e| e.to_string())
 }
 
 #[cfg(test)]

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use qb_model::Digest;
-use qb_model::basics::driver::capabilities;
-use qb_model::state::{NodePhase, SiteState};
+use qb_model::state::NodePhase;
 use tokio::time::Instant;
 
+use super::in_use::references;
 use super::origin::Inbox;
 use super::{Bundles, RETRY_PAUSE, backups, releases, start_fetch};
 use crate::membership::roster::SMALL_SITE;
-use crate::software::store::retention::{self, Named, User};
+use crate::software::store::retention;
 
 /// Interval at which the folder for copied files is checked.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -64,34 +64,6 @@ pub async fn maintain(bundles: Arc<Bundles>) {
             () = bundles.node.cancel.cancelled() => return,
         }
     }
-}
-
-/// The bundles that are in use: of each cluster, its add-ons and its ordered or halted upgrade, and of a running upgrade
-/// of the agents.
-pub(super) fn references(site: &SiteState) -> Vec<Named> {
-    let mut all = Vec::new();
-    for cluster in site.clusters().values() {
-        let large = capabilities(cluster.driver.as_str()).kubernetes;
-        let upgrade = cluster.upgrade.as_ref().filter(|upgrade| upgrade.bundle != cluster.bundle);
-        all.push(Named { user: User::Cluster(cluster.name.clone()), bundle: cluster.bundle, large });
-        all.extend(upgrade.map(|upgrade| Named {
-            user: User::Upgrade(cluster.name.clone()),
-            bundle: upgrade.bundle,
-            large,
-        }));
-        all.extend(crate::site::addons::choices(site, cluster).map(|(addon, choice)| Named {
-            user: User::Addon(cluster.name.clone(), addon.clone()),
-            bundle: choice.bundle,
-            large,
-        }));
-        all.extend(cluster.addons.keys().filter_map(|addon| {
-            let bundle = crate::site::addons::previous_bundle(site, &cluster.name, addon)?;
-            Some(Named { user: User::PreviousAddon(cluster.name.clone(), addon.clone()), bundle, large })
-        }));
-    }
-    let agents = site.agent_upgrade().filter(|upgrade| upgrade.rolling());
-    all.extend(agents.map(|upgrade| Named { user: User::Agents, bundle: upgrade.bundle, large: false }));
-    all
 }
 
 /// Deletes unused bundles. The previous bundle of each cluster is kept, to go back to it.

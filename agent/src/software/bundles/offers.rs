@@ -9,7 +9,7 @@ use qb_mesh::Lane;
 use qb_model::basics::driver::capabilities;
 use qb_model::{Digest, NodeId, PublicKey, Version};
 
-use super::{Bundles, fetch, verify_head};
+use super::{Bundles, remote, verify_head};
 use crate::context::node::Node;
 use crate::messages::{BlobPart, kind};
 
@@ -76,7 +76,7 @@ impl Offers {
             return Some(bytes);
         }
         let (node, holder) = (&bundles.node, *self.others.get(digest)?);
-        let answer = fetch::ask(node, Lane::Blob, holder, digest, BlobPart::Head, LIST_DEADLINE).await;
+        let answer = remote::ask(node, Lane::Blob, holder, digest, BlobPart::Head, LIST_DEADLINE).await;
         answer.ok().map(|answer| answer.bytes)
     }
 

@@ -6,7 +6,7 @@ use qb_mesh::Lane;
 use qb_model::board::remedy::trust_publisher;
 use qb_model::{Digest, Name, PublicKey};
 
-use super::{Bundles, fetch, publishers, remote};
+use super::{Bundles, publishers, remote};
 use crate::messages::BlobPart;
 
 /// Checks the publisher of a bundle. This only gives advice: downloads and executors verify bundles themselves.
@@ -39,8 +39,9 @@ async fn heads(bundles: &Bundles, digest: &Digest) -> Vec<Vec<u8>> {
         return vec![head];
     }
     let holders = remote::holders(&bundles.node).await.remove(digest).unwrap_or_default();
-    let ask =
-        |holder| fetch::ask(&bundles.node, Lane::Blob, holder, digest, BlobPart::Head, remote::HEAD_DEADLINE);
+    let ask = |holder| {
+        remote::ask(&bundles.node, Lane::Blob, holder, digest, BlobPart::Head, remote::HEAD_DEADLINE)
+    };
     let requests: Vec<_> = holders.into_iter().take(remote::MAX_ASKED).map(ask).collect();
     let heads = join_all(requests).await.into_iter().flatten().map(|answer| answer.bytes);
     heads.filter(|head| peek(head).is_ok_and(|(of, _)| of == *digest)).collect()

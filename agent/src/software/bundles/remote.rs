@@ -1,4 +1,4 @@
-//! Lists the bundles of other members: a new bundle is on one node only, and the API of every node lists it.
+//! Asks other members for bundles, and lists theirs: a new bundle is on one node only, and the API of every node lists it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,12 +10,14 @@ use qb_mesh::Lane;
 use qb_model::board::MAX_BUNDLES;
 use qb_model::{Digest, NodeId};
 
-use super::{fetch, verify_head};
+use super::verify_head;
 use crate::context::node::Node;
-use crate::messages::{BlobPart, kind};
+use crate::messages::{BlobAnswer, BlobPart, BlobRequest, kind};
 use crate::monitor::board;
 use crate::software::bundles::Bundles;
 
+/// Deadline of a request for a chunk or a head: 1 MiB at 1 Mbit/s, and the wait behind other requests.
+pub(super) const CHUNK_DEADLINE: Duration = Duration::from_secs(30);
 /// How long a list of bundles waits for the head of one that this node has not read before.
 pub(super) const HEAD_DEADLINE: Duration = Duration::from_secs(2);
 /// Most heads that are requested for one list. The next list continues with the rest.
@@ -119,7 +121,7 @@ pub(super) async fn head_from(
     holder: NodeId,
     deadline: Duration,
 ) -> Result<Head, String> {
-    let bytes = fetch::ask(node, Lane::Blob, holder, digest, BlobPart::Head, deadline).await?.bytes;
+    let bytes = ask(node, Lane::Blob, holder, digest, BlobPart::Head, deadline).await?.bytes;
     let head = verify_head(&bytes, node)?;
     head.is(digest).map_err(|e| e.to_string())?;
     Ok(Head { size: head.file_size(), bytes: Arc::new(bytes) })
@@ -132,4 +134,17 @@ pub(crate) async fn manifest(bundles: Arc<Bundles>, digest: Digest) -> Option<qb
         _ => head(&bundles, &digest, holders(&bundles.node).await.get(&digest)?).await?.bytes,
     };
     qb_drivers::bundle::peek(&bytes).ok().map(|(_, manifest)| manifest)
+}
+
+/// Requests a part of a bundle from a member.
+pub(super) async fn ask(
+    node: &Node,
+    lane: Lane,
+    peer: NodeId,
+    bundle: &Digest,
+    part: BlobPart,
+    deadline: Duration,
+) -> Result<BlobAnswer, String> {
+    let request = BlobRequest { bundle: *bundle, part, takes_packed: true };
+    node.request_on(lane, peer, kind::BLOB, &request, deadline).await.map_err(|e| e.to_string())
 }
