@@ -8,7 +8,7 @@ use qb_drivers::groups::files::{self, Files, NVIDIA_PROGRAM, Record};
 use qb_drivers::host_step::{HostFile, HostPlace, HostUnit, Kubeadm};
 use qb_drivers::options::Published;
 
-use crate::config::options::on_host::kubelet_starts;
+use crate::config::options::kubelet_health::kubelet_starts;
 use crate::config::options::processes;
 use crate::config::options::stored::{read, stored, write};
 use crate::host::Host;

@@ -24,11 +24,15 @@
 //! | `stored.rs` | what was applied last |
 //! | `processes.rs` | in the helper: compares the running processes with the options |
 //! | `on_host.rs` | in the helper: changes the files, and puts them back if the API server or the kubelet does not start |
+//! | `change.rs` | a file that is to change |
+//! | `kubelet_health.rs` | in the helper: waits until a restarted kubelet stays healthy |
 //! | `pods.rs` | in the helper: ends old pods of the control plane, so that the new ones start at once |
 
 pub(crate) mod audit_log;
+pub(crate) mod change;
 pub(crate) mod endpoints;
 mod hardening;
+pub(crate) mod kubelet_health;
 mod kubelets;
 pub(crate) mod network;
 pub(crate) mod on_host;

@@ -2,7 +2,6 @@
 //! API server or the kubelet was healthy before and is not with them, the old files are put back.
 
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
@@ -15,6 +14,8 @@ use qb_model::board::Measure;
 use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
+use super::change::{Change, manifest_path};
+use super::kubelet_health::{healthy_kubelet, kubelet_starts};
 use super::stored::{read, store, stored, write};
 use super::{pods, processes};
 use crate::config::groups;
@@ -27,7 +28,6 @@ use crate::kubernetes::pod_identity::KUBELET_UNIT;
 use crate::kubernetes::static_pods::{Watchdog, restart_kubelet};
 use crate::kubernetes::{api, containers, old_server, stray_manifests};
 use crate::security::certificates::on_host::check_others;
-use crate::security::tls::client::Connection;
 use crate::service::progress::StepError;
 
 /// The kubelet's configuration. A change of it restarts the kubelet.
@@ -42,25 +42,7 @@ const RUNTIME_CONFIG: &str = "config/containerd.toml";
 const SEED: &str = "etc/kubernetes/pki/sa.key";
 /// How long an API server may take to end and to serve again.
 const START_LIMIT: Duration = Duration::from_secs(200);
-/// How long a kubelet may take to start without making progress.
-const KUBELET_LIMIT: Duration = Duration::from_secs(60);
-/// In so many checks in a row the same kubelet must be healthy: it refuses some values only after it has begun to answer.
-const KUBELET_CHECKS: u32 = 4;
-/// The port of the kubelet's health on the loopback, as kubeadm sets it.
-const KUBELET_PORT: u16 = 10248;
-const KUBELET_PAUSE: Duration = Duration::from_secs(1);
 const CHECK_PAUSE: Duration = Duration::from_millis(200);
-
-/// A file that is to change.
-pub(crate) struct Change {
-    pub(crate) path: String,
-    pub(crate) before: Option<Zeroizing<String>>,
-    pub(crate) after: Zeroizing<String>,
-}
-
-pub(super) fn manifest_path(component: &str) -> String {
-    format!("{MANIFESTS}/{component}.yaml")
-}
 
 /// Whether this host has an API server that cannot read the cluster's Secrets.
 pub(super) fn is_locked_out(root: &Dir, published: &Published) -> bool {
@@ -312,34 +294,6 @@ async fn write_and_restart(host: &Host, all: &[Change]) -> Result<(), StepError>
         }
     }
     Ok(())
-}
-
-/// The process id of the kubelet, if it says that it is healthy.
-async fn healthy_kubelet(host: &Host) -> Option<u32> {
-    const LIMIT: Duration = Duration::from_secs(5);
-    let id = processes::find(host.root.path(), "kubelet").first()?.0;
-    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, KUBELET_PORT));
-    let (status, _) =
-        Connection::open_plain(address, LIMIT).await.ok()?.get("/healthz", "*/*", LIMIT).await.ok()?;
-    status.is_success().then_some(id)
-}
-
-/// Waits until a restarted kubelet stays healthy. False if it keeps ending, or makes no progress.
-pub(crate) async fn kubelet_starts(host: &Host) -> bool {
-    const MOST_STARTS: usize = 5;
-    let (mut timer, mut starts) = (host.stall_timer(KUBELET_LIMIT), BTreeSet::new());
-    let (mut last, mut checks) = (None, 0);
-    while timer.check().is_ok() && starts.len() < MOST_STARTS {
-        starts.extend(processes::find(host.root.path(), "kubelet").first().map(|(id, _)| *id));
-        let id = healthy_kubelet(host).await;
-        checks = if id.is_some() && id == last { checks + 1 } else { 1 };
-        if checks == KUBELET_CHECKS {
-            return true;
-        }
-        last = id;
-        sleep(KUBELET_PAUSE).await;
-    }
-    false
 }
 
 /// The error for an API server that does not start, after what was there is put back if that served.

@@ -11,7 +11,7 @@ use qb_drivers::options::render::COMPONENTS;
 use qb_drivers::options::restart;
 use tokio::time::{Instant, sleep};
 
-use super::on_host::{Change, manifest_path};
+use super::change::{Change, manifest_path};
 use super::processes;
 use super::stored::{read, write};
 use crate::host::Host;

@@ -6,7 +6,7 @@ use tokio::net::TcpSocket;
 use tokio::time::sleep;
 
 use super::*;
-use crate::config::options::on_host::Change;
+use crate::config::options::change::Change;
 use crate::config::options::pods;
 use crate::kubernetes::static_pods::Watchdog;
 use crate::kubernetes::upgrade_kubelet;

@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 
 use super::files::required;
 use super::{AGAIN, certificates};
-use crate::config::options::on_host::kubelet_starts;
+use crate::config::options::kubelet_health::kubelet_starts;
 use crate::config::options::stored::write;
 use crate::host::Host;
 use crate::host::files::rel_path;
