@@ -1,19 +1,14 @@
 //! The keys for Secrets that a backup needs besides qb's own: see [`qb_drivers::options::inherited`].
 
 use qb_drivers::kubeadm::adoption::found::encryption_file;
-use qb_drivers::kubeadm::upkeep::backup_name;
 use qb_drivers::options::inherited::Inherited;
 use qb_drivers::options::render::FILES;
 use zeroize::Zeroizing;
 
-use super::on_host::{FOLDER, records};
 use crate::config::options::stored::read;
 use crate::host::dir::Dir;
 use crate::kubernetes::kubeadm::MANIFESTS;
 use crate::service::progress::StepError;
-
-/// The file of a backup that says why it lacks these keys.
-pub(super) const INCOMPLETE: &str = "incomplete";
 /// Bytes of an encryption configuration, with its comments.
 const FILE_BYTES: u64 = 256 * 1024;
 
@@ -32,15 +27,4 @@ pub(crate) fn in_use(root: &Dir, is_adopted: bool) -> Result<Option<Inherited>, 
             Err(error) => Inherited::Missing(format!("{path} cannot be read ({error})")),
         }
     }))
-}
-
-/// Why qb cannot restore the newest backup in a cluster's directory, and what to do; none if it can.
-pub(crate) fn trouble(cluster: &Dir) -> Option<(String, String)> {
-    let newest = records(cluster).ok()?.into_iter().next()?;
-    let why = read(cluster, &format!("{FOLDER}/{}/{INCOMPLETE}", backup_name(newest.taken))).ok()??;
-    Some((
-        format!("the newest backup lacks the keys of encrypted Secrets, because {}", why.as_str()),
-        "save the file of --encryption-provider-config yourself; with KMS, only etcdutl can restore the backup"
-            .to_owned(),
-    ))
 }

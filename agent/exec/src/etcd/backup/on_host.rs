@@ -20,6 +20,7 @@ use sha2::{Digest as _, Sha256};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 use super::encryption;
+use crate::config::options::stored::read;
 use crate::host::Host;
 use crate::host::dir::Dir;
 use crate::host::files::{rel_path, tree};
@@ -40,6 +41,8 @@ pub(crate) const SNAPSHOT: &str = "snapshot.db";
 pub(crate) const IDENTITY: &str = "identity.json";
 /// The record: time, version, size, digest.
 pub(crate) const RECORD: &str = "record.json";
+/// The file of a backup that says why it lacks the keys for Secrets that qb did not make.
+const INCOMPLETE: &str = "incomplete";
 /// Bytes of a record.
 const RECORD_BYTES: u64 = 16 * 1024;
 /// Bytes of one file of the identity.
@@ -115,6 +118,17 @@ pub(crate) fn records(cluster: &Dir) -> Result<Vec<BackupRecord>, StepError> {
     Ok(all)
 }
 
+/// Why qb cannot restore the newest backup in a cluster's directory, and what to do; none if it can.
+pub(crate) fn restore_trouble(cluster: &Dir) -> Option<(String, String)> {
+    let newest = records(cluster).ok()?.into_iter().next()?;
+    let why = read(cluster, &format!("{FOLDER}/{}/{INCOMPLETE}", backup_name(newest.taken))).ok()??;
+    Some((
+        format!("the newest backup lacks the keys of encrypted Secrets, because {}", why.as_str()),
+        "save the file of --encryption-provider-config yourself; with KMS, only etcdutl can restore the backup"
+            .to_owned(),
+    ))
+}
+
 pub(crate) fn is_taken(host: &Host, backup: &BackupJob) -> Result<bool, StepError> {
     Ok(records(&host.dir)?.iter().any(|r| r.taken == backup.taken && r.asked == backup.asked))
 }
@@ -177,7 +191,7 @@ pub(crate) async fn take_from(
         identity.add(&keys);
         if let Inherited::Missing(why) = &keys {
             eprintln!("this backup lacks the keys of encrypted Secrets, because {why}");
-            folder.write(&rel_path(encryption::INCOMPLETE)?, why.as_bytes(), 0o600).map_err(error)?;
+            folder.write(&rel_path(INCOMPLETE)?, why.as_bytes(), 0o600).map_err(error)?;
         }
     }
     let identity = serde_json::to_vec(&identity).map(Zeroizing::new);

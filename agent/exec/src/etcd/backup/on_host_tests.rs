@@ -201,7 +201,7 @@ async fn a_backup_has_the_keys_that_the_api_server_is_given_or_says_why_not() {
         let identity: Identity = serde_json::from_slice(&fs::read(file).unwrap()).unwrap();
         let keys = identity.inherited().and_then(|keys| keys.file().ok());
         assert_eq!(keys.is_some_and(|text| text.contains("c2Vj")), has_key, "{day}");
-        let (trouble, _) = encryption::trouble(&machine.host.dir).unwrap_or_default();
+        let (trouble, _) = restore_trouble(&machine.host.dir).unwrap_or_default();
         assert!(trouble.contains(why) && trouble.is_empty() == why.is_empty(), "{day}: {trouble}");
     }
 }

@@ -117,7 +117,8 @@ fn report(node: &ControlPlane, problem: Option<(String, String)>) -> Upkeep {
         version: Some(r.version),
     };
     let backups = backup::on_host::records(&node.dir).unwrap_or_default().into_iter().map(backup).collect();
-    let trouble = damage.or(problem).or_else(|| backup::encryption::trouble(&node.dir)).unwrap_or_default();
+    let trouble =
+        damage.or(problem).or_else(|| backup::on_host::restore_trouble(&node.dir)).unwrap_or_default();
     Upkeep {
         cluster: node.cluster.clone(),
         certificate,
