@@ -8,7 +8,7 @@ use std::time::Duration;
 use qb_model::ids::Name;
 use serde::Deserialize;
 
-use super::on_host::{REMEDY, ask, read_with_quorum};
+use super::etcdctl::{REMEDY, ask, read_with_quorum};
 use crate::host::Host;
 use crate::kubernetes::etcd::{self, Member, OWN};
 use crate::service::progress::StepError;

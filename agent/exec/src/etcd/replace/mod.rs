@@ -5,10 +5,12 @@
 //! | `mod.rs` | in the executor: who may ask for it, how often, and the permit |
 //! | `on_host.rs` | in the helper: the checks, the backup and the change of members |
 //! | `corruption.rs` | in the helper: etcd's alarm `CORRUPT`, and whose data differs |
+//! | `etcdctl.rs` | in the helper: asks etcd's members |
 //! | `damage.rs` | in the executor: has the data of an unwell member checked, for the node's report |
 
 mod corruption;
 pub(crate) mod damage;
+mod etcdctl;
 pub(crate) mod on_host;
 #[cfg(test)]
 mod tests;

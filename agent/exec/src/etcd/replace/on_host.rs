@@ -17,6 +17,7 @@ use qb_model::board::ReplacementState;
 use qb_model::limits::HOUR_MS;
 use tokio::time::{Instant, sleep};
 
+use super::etcdctl::{REMEDY, ask, read_with_quorum};
 use super::{Begun, Cause, Job, Record, corruption};
 use crate::config::options::stored::{read, write};
 use crate::etcd::backup::on_host as backup;
@@ -40,7 +41,6 @@ const STALL_LIMIT: Duration = Duration::from_secs(180);
 /// How long a working kubelet may take for the new pod. It waits 34 s for each request to an API server without etcd.
 const KUBELET_LIMIT: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_secs(1);
-pub(super) const REMEDY: &str = "`qb node logs NODE etcd` shows more; it is tried again";
 
 /// etcd's members, as the other nodes list them.
 struct Members {
@@ -116,17 +116,6 @@ fn no_majority(host: &Host, text: &str) -> StepError {
         text,
         format!("bring the other members back, or, if most are lost, run `qb cluster recover {name}`"),
     )
-}
-
-/// Runs etcdctl, and returns what it printed.
-pub(super) async fn ask(host: &Host, endpoints: &str, args: &[&str]) -> Result<Vec<u8>, StepError> {
-    let output = host.programs.run(etcd::etcdctl(host, endpoints, args)).await?;
-    etcd::without_log(output).success(&format!("etcdctl {}", args.join(" ")), REMEDY)
-}
-
-/// Has a member complete a linearizable read. `endpoint health` would also fail for an alarm of any member.
-pub(super) async fn read_with_quorum(host: &Host, endpoint: &str) -> Result<(), StepError> {
-    ask(host, endpoint, &["get", "health"]).await.map(drop)
 }
 
 /// Whether the database fails etcd's own integrity check. A missing one does not count: its disk may not be mounted.
