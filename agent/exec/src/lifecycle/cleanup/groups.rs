@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::lifecycle::cleanup::record::collect::entries;
+use crate::lifecycle::cleanup::files::entries;
 use crate::service::progress::StepError;
 
 /// Mount point of the hierarchies: version 2 itself, or one directory for each hierarchy of version 1.

@@ -6,11 +6,13 @@
 //! |---|---|
 //! | `places.rs` | where clusters have their things, and how those are called. Pure |
 //! | `addons.rs` | routes and CNI plugins of add-ons |
+//! | `files.rs` | reads files and directories |
 //! | `processes.rs` | processes of a cluster |
 //! | `groups.rs` | control groups of pods |
 //! | `trees.rs` | mounts and folders |
 
 pub(crate) mod addons;
+mod files;
 mod groups;
 pub(crate) mod places;
 pub(crate) mod processes;
@@ -26,7 +28,8 @@ use qb_drivers::host_step::HostUnit;
 use crate::host::Host;
 use crate::host::owned_files::OwnedFiles;
 use crate::host::programs::{Call, SystemProgram};
-use crate::lifecycle::cleanup::record::collect::{collect, entries, nft_tables};
+use crate::lifecycle::cleanup::files::entries;
+use crate::lifecycle::cleanup::record::collect::{collect, nft_tables};
 use crate::lifecycle::cleanup::record::compare::{Differences, compare, is_needed_by_others, line, remedy};
 use crate::lifecycle::cleanup::record::{Kind, Record};
 use crate::machine::facts::kernel::sysctl;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal};
 use tokio::time::{Instant, sleep};
 
-use crate::lifecycle::cleanup::record::collect::{entries, read};
+use crate::lifecycle::cleanup::files::{entries, read};
 use crate::service::progress::StepError;
 
 /// Bytes of a process' list of control groups.

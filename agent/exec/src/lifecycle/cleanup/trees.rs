@@ -9,9 +9,10 @@ use rustix::io::Errno;
 use rustix::mount::{UnmountFlags, unmount};
 
 use crate::host::{Host, links};
+use crate::lifecycle::cleanup::files::entries;
 use crate::lifecycle::cleanup::places;
 use crate::lifecycle::cleanup::places::{EMPTY, NETNS, PLUGINS};
-use crate::lifecycle::cleanup::record::collect::{MountNames, entries, entries_of, mounted};
+use crate::lifecycle::cleanup::record::collect::{MountNames, entries_of, mounted};
 use crate::lifecycle::cleanup::record::mounts::Mount;
 use crate::lifecycle::cleanup::record::{Kind, Record};
 use crate::service::progress::StepError;

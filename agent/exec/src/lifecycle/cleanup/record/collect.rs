@@ -1,7 +1,7 @@
 //! Reads everything from the host that is recorded.
 
 use std::fs;
-use std::io::{self, Read as _};
+use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
@@ -10,6 +10,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::host::programs::{Call, Program, SystemProgram};
 use crate::host::{Host, links};
+use crate::lifecycle::cleanup::files::{disk, entries, read};
 use crate::lifecycle::cleanup::places;
 use crate::lifecycle::cleanup::places::UNITS;
 use crate::lifecycle::cleanup::processes;
@@ -141,21 +142,6 @@ fn sysctls(root: &Path) -> Vec<(String, String)> {
     places::SYSCTLS.iter().filter_map(|key| value(key)).collect()
 }
 
-fn disk(path: &Path) -> impl FnOnce(io::Error) -> StepError {
-    let path = path.display().to_string();
-    move |error| StepError::disk(path, &error)
-}
-
-/// Reads a file of at most `most` bytes.
-pub(crate) fn read(path: &Path, most: u64) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    fs::File::open(path)?.take(most + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > most {
-        return Err(io::Error::other(format!("larger than {most} bytes")));
-    }
-    Ok(bytes)
-}
-
 /// Unit files below `/etc/systemd/system`.
 fn units(root: &Path) -> Result<Vec<(String, String)>, StepError> {
     let top = root.join(UNITS);
@@ -182,21 +168,6 @@ fn units(root: &Path) -> Result<Vec<(String, String)>, StepError> {
             }
         }
     }
-    Ok(all)
-}
-
-/// Paths in a directory, sorted; none if it does not exist.
-pub(crate) fn entries(dir: &Path) -> Result<Vec<PathBuf>, StepError> {
-    let entries = match fs::read_dir(dir) {
-        Ok(entries) => entries,
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
-            return Ok(Vec::new());
-        }
-        Err(error) => return Err(disk(dir)(error)),
-    };
-    let mut all: Vec<_> =
-        entries.map(|entry| entry.map(|e| e.path())).collect::<Result<_, _>>().map_err(disk(dir))?;
-    all.sort();
     Ok(all)
 }
 
