@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `mod.rs` | verifies an order, and begins or stops it |
 //! | `steps.rs` | the loop that takes its steps |
+//! | `outcome.rs` | how an attempt at a step ends |
 //! | `record.rs` | the orders that this machine has begun, on its disk; which step comes next |
 //! | `permit.rs` | asks the site before a drain, an installation and a restart |
 //! | `pods.rs` | the steps in Kubernetes: the [drain](crate::nodes::drain) of this node, and its return |
@@ -23,6 +24,7 @@
 mod cordons;
 mod left_cordon;
 pub(crate) mod on_host;
+mod outcome;
 pub(crate) mod packages;
 mod pending;
 mod permit;

@@ -5,8 +5,8 @@ use qb_model::action::Task;
 use qb_model::board::MaintenanceStep as Step;
 use qb_model::board::REBOOT_MS;
 
+use super::outcome::{PAUSE, StepOutcome};
 use super::record::Run;
-use super::steps::{PAUSE, StepOutcome};
 use crate::host::clock;
 use crate::kubernetes::client::ApiError;
 use crate::kubernetes::control_plane::ControlPlane;

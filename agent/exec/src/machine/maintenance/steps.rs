@@ -7,6 +7,7 @@ use qb_model::action::Task;
 use qb_model::board::{MaintenanceStep as Step, REBOOT_MS};
 use tokio::time::{sleep, timeout};
 
+use super::outcome::{PAUSE, StepOutcome};
 use super::pods;
 use super::record::Run;
 use crate::host::clock;
@@ -15,9 +16,6 @@ use crate::host::jobs::runner;
 use crate::service::exec::Exec;
 use crate::service::exec::control_loop::{Reconciler, Ticker};
 use crate::service::progress::StepError;
-
-/// Longest pause between two checks of what a step waits for.
-pub(super) const PAUSE: Duration = Duration::from_secs(2);
 /// Shortest pause while a node returns to service. It grows to this part of the time that has passed.
 const RETURN_PAUSE: (Duration, u64) = (Duration::from_millis(100), 40);
 /// Milliseconds between the step `rebooting` or `off` and the shutdown: time for the site to hear that the silence is
@@ -29,16 +27,6 @@ const OFF_MS: u64 = 30_000;
 const INHIBITED_MS: u64 = 600_000;
 const INHIBITED: &str =
     "another program blocks the restart; `systemd-inhibit --list` on the machine names it";
-
-/// How one attempt at a step ended.
-pub(super) enum StepOutcome {
-    /// The step is done, and this one follows.
-    Next(Step),
-    /// The step waits for this.
-    Waits(String),
-    /// The attempt has waited by itself, and the next one follows at once.
-    Again,
-}
 
 /// Carries out maintenance for as long as the executor runs.
 pub(crate) async fn run(ticker: Ticker) {
