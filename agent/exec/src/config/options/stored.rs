@@ -18,6 +18,11 @@ pub(crate) fn read(dir: &Dir, path: &str) -> Result<Option<Zeroizing<String>>, S
     Ok(text.map_err(|_| StepError::damaged(path))?.map(Zeroizing::new))
 }
 
+/// A file that must exist.
+pub(crate) fn required(dir: &Dir, path: &str) -> Result<Zeroizing<String>, StepError> {
+    read(dir, path)?.ok_or_else(|| StepError::damaged(path))
+}
+
 pub(crate) fn write(dir: &Dir, path: &str, text: &str) -> Result<(), StepError> {
     let disk = |e| StepError::disk(path, &e);
     if let Some((folder, _)) = path.rsplit_once('/') {

@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 use super::certificates::reissue;
 use super::keys::Keys;
-use crate::config::options::stored::{read, stored};
+use crate::config::options::stored::{read, required, stored};
 use crate::host::dir::Dir;
 use crate::host::files::rel_path;
 use crate::host::owned_files::OwnedFiles;
@@ -28,11 +28,6 @@ const MANIFEST: &str = "etc/kubernetes/manifests/kube-controller-manager.yaml";
 
 /// Paths below `/` with their new contents, in the order in which they are written.
 pub(super) type Changes = Vec<(String, Zeroizing<String>)>;
-
-/// A file that must exist.
-pub(super) fn required(dir: &Dir, path: &str) -> Result<Zeroizing<String>, StepError> {
-    read(dir, path)?.ok_or_else(|| StepError::damaged(path))
-}
 
 /// The files of a step. `dir` is the cluster's directory.
 pub(super) fn changes(

@@ -10,13 +10,13 @@ use qb_model::ids::Digest;
 use serde::{Deserialize, Serialize};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
-use super::files::{PKI, required};
 use super::{AGAIN, certificates};
+use crate::config::options::stored::required;
 use crate::host::Host;
 use crate::host::dir::Dir;
 use crate::host::files::rel_path;
 use crate::host::programs::Call;
-use crate::kubernetes::authority::Authority;
+use crate::kubernetes::authority::{Authority, FOLDER as PKI};
 use crate::kubernetes::control_plane::running_version;
 use crate::lifecycle::join::kube::FILES;
 use crate::service::progress::StepError;

@@ -14,10 +14,9 @@ use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
-use super::files::required;
 use super::{AGAIN, certificates};
 use crate::config::options::kubelet_health::kubelet_starts;
-use crate::config::options::stored::write;
+use crate::config::options::stored::{required, write};
 use crate::host::Host;
 use crate::host::files::rel_path;
 use crate::kubernetes::client::ApiError;

@@ -14,10 +14,10 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, sleep};
 
-use super::files::{AUTHORITY_FIELD, PKI, required};
+use super::files::{AUTHORITY_FIELD, PKI};
 use super::{AGAIN, certificates};
 use crate::config::options::publish::rewrite_secrets;
-use crate::config::options::stored::{read, stored};
+use crate::config::options::stored::{read, required, stored};
 use crate::host::Host;
 use crate::kubernetes::api::kubectl;
 use crate::kubernetes::client::Api;

@@ -17,6 +17,7 @@ use super::files::{self, PKI};
 use super::keys::Keys;
 use super::record::{self, Begun, Record};
 use super::{kubelet, objects};
+use crate::config::options::stored::required;
 use crate::host::Host;
 use crate::host::clock;
 use crate::host::files::rel_path;
@@ -127,7 +128,7 @@ async fn restart(
     let (mut manifests, mut interrupts_api) = (Vec::new(), false);
     for (part, old) in &mut old {
         let path = format!("{MANIFESTS}/{}.yaml", part.name());
-        let (manifest, present) = (files::required(&host.root, &path)?, running(host, part.name()).await?);
+        let (manifest, present) = (required(&host.root, &path)?, running(host, part.name()).await?);
         let marked = files::marked(&manifest, step);
         let is_new = marked != *manifest;
         interrupts_api |= *part <= Part::ApiServer && (is_new || !present.is_disjoint(old));

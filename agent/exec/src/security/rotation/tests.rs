@@ -11,10 +11,10 @@ use secrecy::ExposeSecret as _;
 
 use super::RotationTurn;
 use super::certificates::{bridge, is_signed_by, public_half, public_key};
-use super::files::{self, AUTHORITY_FIELD, PKI, required};
+use super::files::{self, AUTHORITY_FIELD, PKI};
 use super::keys::Keys;
 use super::record::{Next, Record, decide};
-use crate::config::options::stored::write;
+use crate::config::options::stored::{required, write};
 use crate::host::clock;
 use crate::host::dir::Dir;
 use crate::kubernetes::authority::Authority;
