@@ -18,8 +18,9 @@ use qb_model::basics::driver::capabilities;
 use qb_model::ids::{Digest, Name, PublicKey};
 use serde::{Deserialize, Serialize};
 
+use super::meter::Meter;
 use super::progress::failed;
-use super::unpack::{self, AHEAD, Meter, Savings, TREES, clean, folders, open, stored_head};
+use super::unpack::{self, AHEAD, Savings, TREES, clean, folders, open, stored_head};
 use super::{Bundle, layers};
 use crate::host::cluster_dir::{CLUSTERS, cluster_dir, clusters_below};
 use crate::host::dir::Dir;

@@ -6,12 +6,15 @@
 //! |---|---|
 //! | `unpack.rs` | makes the tree of a bundle |
 //! | `plain_files.rs` | writes its plain files, side by side |
+//! | `meter.rs`, `error.rs` | what both count, and why they fail |
 //! | `progress.rs` | one unpacking at a time, and how far it is |
 //! | `ahead.rs` | a tree that is made before an order needs it; removes stale trees |
 //! | `layers.rs` | compresses the layers of image archives in a tree |
 
 pub(crate) mod ahead;
+mod error;
 mod layers;
+mod meter;
 mod plain_files;
 pub(crate) mod progress;
 pub(crate) mod unpack;
@@ -25,7 +28,7 @@ use qb_drivers::bundle::{BACKUP_HEAD_BYTES, BundleError, Contents, VerifiedHead}
 use qb_model::ids::{Digest, PublicKey};
 
 use crate::host::dir::Dir;
-pub use unpack::UnpackError;
+pub use error::UnpackError;
 
 /// Bytes that stay free on the disk for the rest of the machine.
 const SPARE_BYTES: u64 = 512 << 20;

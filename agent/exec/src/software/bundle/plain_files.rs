@@ -14,7 +14,8 @@ use qb_drivers::bundle::{Artifact, BundleError, Place};
 use qb_drivers::hash::Hasher;
 use qb_model::ids::Digest;
 
-use super::unpack::{Meter, PIECE, UnpackError};
+use super::error::UnpackError;
+use super::meter::{Meter, PIECE};
 use super::{Bundle, SYNC_EVERY};
 use crate::host::dir::Dir;
 

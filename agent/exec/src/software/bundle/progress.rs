@@ -8,7 +8,8 @@ use qb_drivers::RelPath;
 use tokio::sync::Mutex;
 
 use super::Bundle;
-use super::unpack::{self, Meter, Savings};
+use super::meter::Meter;
+use super::unpack::{self, Savings};
 use crate::host::activity::Processes;
 use crate::host::dir::Dir;
 use crate::host::stall::StallTimer;

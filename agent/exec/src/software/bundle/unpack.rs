@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use qb_drivers::RelPath;
 use qb_drivers::bundle::limits::ENTRIES;
@@ -15,6 +14,8 @@ use qb_model::action::NodeRole;
 use qb_model::assignment::Assignment;
 use qb_model::ids::{Digest, Name, PublicKey};
 
+use super::error::UnpackError;
+use super::meter::{Meter, PIECE};
 use super::plain_files::{self, PlainFile};
 use crate::host::cluster_dir::CLUSTERS;
 use crate::host::dir::Dir;
@@ -24,19 +25,6 @@ use crate::software::bundle::{Bundle, SYNC_EVERY, TakeError};
 pub(super) const AHEAD: &str = "ahead";
 /// The folder of trees in a cluster's directory.
 pub(super) const TREES: &str = "bundle";
-/// Bytes that are written between two counts. [`SYNC_EVERY`] is a multiple of it.
-pub(super) const PIECE: u64 = 1 << 20;
-
-/// What the threads that unpack share with the tasks that wait for them.
-#[derive(Debug, Default)]
-pub(crate) struct Meter {
-    /// Bytes of files that are written.
-    pub(super) written: AtomicU64,
-    /// Bytes of all files that are to be written.
-    pub(super) total: AtomicU64,
-    /// Set when nobody waits any more: unpacking then fails at its next piece.
-    pub(super) abandoned: AtomicBool,
-}
 
 /// What need not be written.
 #[derive(Debug, Default)]
@@ -51,29 +39,6 @@ impl Savings {
     pub(super) fn leaves_out(&self, path: &RelPath) -> bool {
         self.role.is_some_and(|role| is_unused(role, path.as_str()))
     }
-}
-
-/// Why a bundle was not unpacked. Nothing of it is left on the disk.
-#[derive(Debug, thiserror::Error)]
-pub enum UnpackError {
-    /// An entry breaks a rule.
-    #[error("artifact {artifact} holds {entry:?}, which {rule}: build the bundle again without it")]
-    Entry {
-        /// The artifact.
-        artifact: String,
-        /// The entry, cut to 80 characters.
-        entry: String,
-        /// The rule that it breaks.
-        rule: &'static str,
-    },
-    /// The archive cannot be read, or the disk written.
-    #[error("artifact {artifact} cannot be unpacked: {source}; check the disk, then push the bundle again")]
-    Io {
-        /// The artifact.
-        artifact: String,
-        /// The system's error.
-        source: io::Error,
-    },
 }
 
 /// Name of the stored head of a bundle, beside its directory.
