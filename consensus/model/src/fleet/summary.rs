@@ -79,10 +79,6 @@ pub enum Health {
 }
 
 impl Health {
-    /// All values, worst first.
-    pub const ALL: [Self; 6] =
-        [Self::Unverified, Self::Offline, Self::Critical, Self::Warning, Self::Pending, Self::Ok];
-
     /// The word in tables and in JSON.
     pub fn word(self) -> &'static str {
         match self {

@@ -8,7 +8,7 @@ use super::parts::as_json;
 use super::{Origin, SignedOrder, VerifiedNode, VerifiedSite};
 use crate::basics::ids::{Millis, Name, NodeId};
 use crate::basics::limits::ANCHOR_KEEP_MS;
-use crate::orders::action::{Action, Label, Standing, Taint};
+use crate::orders::action::{Action, Label, Standing};
 use crate::orders::fields::{self, ObjectId, Reversal};
 
 /// The length from which the history of an object is shortened.
@@ -117,14 +117,6 @@ impl VerifiedSite {
             _ => None,
         });
         all.collect()
-    }
-
-    /// The labels and taints that qb manages on a member of a cluster.
-    pub fn marks(&self, cluster: &Name, node: &NodeId) -> (&[Label], &[Taint]) {
-        match self.value(&ObjectId::ClusterLabels(cluster.clone(), *node)) {
-            Some(Action::ClusterLabel { labels, taints, .. }) => (labels.as_slice(), taints.as_slice()),
-            _ => (&[], &[]),
-        }
     }
 
     /// The fields of a setting that are on hold and that an action does not name. A whole set would put them in force.
