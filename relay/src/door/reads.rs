@@ -197,7 +197,10 @@ pub(super) async fn attestation(store: &Store, site: &LiveSite) -> Answer<Attest
         Err(problem) if problem.code == qb_portal::error::code::UNAVAILABLE => (Err(problem), 0),
         Err(problem) => return Err(problem),
     };
-    let newer = store.attestation(site.id(), at).await?;
+    let newer = store.attestation(site.id(), at).await.unwrap_or_else(|error| {
+        tracing::warn!(site = %site.name, %error, "cannot read the site's stored attestation");
+        None
+    });
     let newer = newer.and_then(|json| serde_json::from_slice::<Attestation>(&json).ok());
     let stored = match newer.map_or(held, Ok) {
         Err(problem) if site.is_unfounded() => return Err(problem),

@@ -20,12 +20,17 @@ pub(crate) async fn refresh_views(relay: Arc<Relay>, site: Arc<LiveSite>) {
     let mut channels = None;
     let mut copier = crate::signed_copies::Copier::default();
     let (every, mut generation) = (relay.settings().config.timing.refresh, relay.store.generation());
+    let kept_ms = u64::try_from((every * FLEET_REFRESH_FACTOR * 2).as_millis()).unwrap_or(u64::MAX);
     loop {
         tokio::select! {
             () = site.stop.cancelled() => return,
             () = wait(&relay, &site, every) => {}
         }
         if site.links.own_gateway().is_none() {
+            // The instance that has the gateway's link stores a newer one in each interval.
+            if site.links.gateway().is_some() {
+                site.views.release_attestation(now().saturating_sub(kept_ms));
+            }
             continue;
         }
         if generation != relay.store.generation() {

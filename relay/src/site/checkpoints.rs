@@ -1,7 +1,7 @@
 //! Compares the signed checkpoints that gateways send. Two that contradict each other raise an alert.
 
 use parking_lot::Mutex;
-use qb_model::attest::{Attestation, Memory, Verdict, Verifier, judge};
+use qb_model::attest::{Attestation, Memory, ProvedVoters, Verdict, Verifier, judge};
 use qb_model::{Digest, Millis};
 
 use super::packed::PackedSite;
@@ -14,6 +14,7 @@ pub(crate) struct Checkpoints {
     inner: Mutex<(Option<Memory>, Option<u64>)>,
     /// The digest of its set of voters.
     voters: Mutex<Option<Digest>>,
+    proved: Mutex<Option<ProvedVoters>>,
 }
 
 impl Checkpoints {
@@ -30,7 +31,9 @@ impl Checkpoints {
         }
         // An invalid checkpoint is still shown: readers verify it themselves and see why it is invalid.
         let mut verifier = Verifier::knowing(site.unpack().trust);
+        verifier.voters = self.proved.lock().take();
         let Ok(seen) = document.decode().and_then(|proof| verifier.verify(&proof)) else { return };
+        *self.proved.lock() = verifier.voters;
         let mut inner = self.inner.lock();
         if let Verdict::Split { index, .. } = judge(inner.0.as_ref(), &seen, Millis(now)) {
             incidents.add(Incident::Heads(index), now);

@@ -56,8 +56,7 @@ struct UsedToken {
     nodes: BTreeSet<NodeId>,
 }
 
-/// The nodes that administrators authorized. Snapshots hold it, so a change of its fields needs a new `DOMAIN` in
-/// `store/snapshots.rs`.
+/// The nodes that administrators authorized.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Roster {
     /// Host names, and the number of the record that authorized each node.

@@ -22,7 +22,7 @@ use crate::text::now;
 pub(super) const LOG: &str = "log.jsonl";
 pub(super) const ARCHIVE: &str = "archive.jsonl";
 pub(super) const CHECKPOINTS: &str = "checkpoints.json";
-/// The SHA-256 of the [`LOG`] that this computer has verified, in hexadecimal.
+/// The checksum of the [`LOG`] that this computer has verified.
 pub(super) const VERIFIED: &str = "log.sha256";
 /// The longest file of checkpoints, in bytes.
 const CHECKPOINTS_BYTES: u64 = 256 * 1024;
@@ -41,8 +41,11 @@ pub fn to_lines(entries: &[Arc<SignedEntry>]) -> Vec<u8> {
     Vec::from_iter(entries.iter().map(|entry| entry.to_bytes())).join(&b'\n')
 }
 
+/// It covers the release, since a later one may verify more.
 fn checksum(lines: &[u8]) -> Vec<u8> {
-    Digest(Sha256::digest(lines).into()).to_string().into_bytes()
+    Digest(Sha256::new().chain_update(env!("CARGO_PKG_VERSION")).chain_update(lines).finalize().into())
+        .to_string()
+        .into_bytes()
 }
 
 /// Appends entries to a log, and compacts it. Those that it drops are added to `archived`.

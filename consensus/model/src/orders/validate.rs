@@ -91,7 +91,7 @@ pub(crate) fn key(field: &'static str, key: &PublicKey) -> Result<(), ValueError
     check_public_key(key).map_err(|e| ValueError::new(field, e))
 }
 
-/// Keys as they are added: bounds and order. Whether each is a good key is judged when it is added.
+/// Keys as they are added: bounds and order, and that each is a good key.
 pub(crate) fn keys(keys: &[NewKey], max: usize) -> Result<(), ValueError> {
     count("keys", keys.len(), 1, max)?;
     sorted_unique("keys", &keys.iter().map(|k| k.key).collect::<Vec<_>>())?;

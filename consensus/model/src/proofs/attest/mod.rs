@@ -77,7 +77,7 @@ pub use document::{
 pub use memory::{Differ, Memory, Verdict, compare, judge, judge_door};
 pub use shortcuts::{KEPT_CHANGES, SHORTCUT_LEVEL, continues, countersigners, shorten};
 pub use standing::Standing;
-pub use verify::{Attested, Verifier, chain, reach, verify, verify_checkpoint, verify_trust};
+pub use verify::{Attested, ProvedVoters, Verifier, chain, reach, verify, verify_checkpoint, verify_trust};
 pub use voters::{Ballot, Link, VoterSet, majority};
 
 use crate::basics::ids::{Millis, NodeId, SiteId};

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use sha2::{Digest as _, Sha256};
+
 use super::voters::Ballot;
 use super::{CitedEnvelope, Link, Proof, SignedBody, Unverified, VoterSet};
 use crate::basics::ids::{Digest, Millis, NodeId, SiteId};
@@ -138,21 +140,20 @@ pub fn verify_trust(site: SiteId, proof: &Proof) -> Result<TrustState, Unverifie
     Verifier::new(site).trust_of(proof)
 }
 
-/// Verifies the proofs of one site, and keeps the last trust log that it has verified. Of a further proof it verifies only
-/// the entries that differ, so the cost does not grow with the site's age.
+/// Verifies the proofs of one site, and keeps the last trust log and voters. Of a further proof it verifies only the
+/// signatures that are new.
 #[derive(Debug, Clone)]
 pub struct Verifier {
     site: SiteId,
     trust: Option<TrustState>,
-    /// The voters that were proved under exactly that trust.
-    voters: Option<ProvedVoters>,
+    /// The voters of the last proof. A reader who cannot keep the trust log may carry them over to its next verifier.
+    pub voters: Option<ProvedVoters>,
 }
 
+/// Voters that were verified, with a digest of all that proves them.
 #[derive(Debug, Clone)]
-struct ProvedVoters {
-    founding: Vec<u8>,
-    roster: Vec<CitedEnvelope>,
-    links: Vec<Link>,
+pub struct ProvedVoters {
+    proof: Digest,
     set: VoterSet,
 }
 
@@ -194,21 +195,16 @@ impl Verifier {
     /// The first thing that does not stand.
     pub fn verify(&mut self, proof: &Proof) -> Result<Attested, Unverified> {
         let trust = self.trust_of(proof)?;
-        let is_same_log = self.trust.as_ref().is_some_and(|known| known.log() == trust.log());
-        let (proved, trust) = (self.voters.take().filter(|_| is_same_log), self.trust.insert(trust));
+        let trust = self.trust.insert(trust);
         let signed = proof.checkpoint.as_ref().ok_or(Unverified::None)?;
         let founding = proof.founding.as_ref().ok_or(Unverified::None)?;
-        let is_same = |old: &ProvedVoters| {
-            old.founding == *founding && old.roster == proof.roster && old.links == proof.voters
-        };
-        let proved = match proved.filter(is_same) {
+        let grounds = postcard::to_stdvec(&(trust.head(), founding, &proof.roster, &proof.voters));
+        let digest = Digest(Sha256::digest(grounds.map_err(|e| Unverified::Form(e.to_string()))?).into());
+        let proved = match self.voters.take().filter(|known| known.proof == digest) {
             Some(proved) => proved,
-            None => ProvedVoters {
-                set: chain(trust, founding, &proof.roster, &proof.voters)?,
-                founding: founding.clone(),
-                roster: proof.roster.clone(),
-                links: proof.voters.clone(),
-            },
+            None => {
+                ProvedVoters { proof: digest, set: chain(trust, founding, &proof.roster, &proof.voters)? }
+            }
         };
         verify_checkpoint(trust, self.voters.insert(proved).set.clone(), signed)
     }
