@@ -2283,6 +2283,16 @@ export interface components {
             /** @description Its password, sealed to the keys that open the site's backups, in base64. Places may have different versions. */
             sealed_passwords: string[];
         };
+        /** @description The backup that a restore has read for one claim. */
+        RestoredVolumeView: {
+            /** @description `NAMESPACE/NAME` of the claim. */
+            claim: string;
+            /**
+             * Format: int64
+             * @description When that backup began.
+             */
+            taken: number;
+        };
         /** @description What `site.restore` would do with the uploaded backup. */
         RestoreView: {
             /** @description SHA-256 of the backup's state, which the intent names. */
@@ -2892,6 +2902,8 @@ export interface components {
             is_done: boolean;
             /** @description What was restored, and what was left out. */
             lines: string[];
+            /** @description The claims whose data was read, each with the time of that data. */
+            restored: components["schemas"]["RestoredVolumeView"][];
         };
         /** @description The backups of one volume. */
         VolumeView: {
@@ -3170,6 +3182,7 @@ export type RelayChannelView = components['schemas']['RelayChannelView'];
 export type RelayView = components['schemas']['RelayView'];
 export type ReplacementView = components['schemas']['ReplacementView'];
 export type RepositoryView = components['schemas']['RepositoryView'];
+export type RestoredVolumeView = components['schemas']['RestoredVolumeView'];
 export type RestoreView = components['schemas']['RestoreView'];
 export type Role = components['schemas']['Role'];
 export type RoleRequest = components['schemas']['RoleRequest'];
