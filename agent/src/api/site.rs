@@ -214,7 +214,7 @@ impl Site for AgentSite {
         Ok(Upload { length, body: futures::stream::iter([Ok(bytes)]).boxed() })
     }
 
-    async fn state(&self) -> Answer<Upload> {
+    async fn state(&self, known_log: Option<qb_model::Digest>) -> Answer<Upload> {
         // The state is most of a backup, so readers get it only when they cannot do without it.
         let state = self.with.node.site();
         let is_sufficient = tokio::task::spawn_blocking(move || super::audit::is_sufficient(&state)).await;
@@ -227,7 +227,8 @@ impl Site for AgentSite {
             ));
         }
         let backup = epochs::backup(&self.with.epochs).await?;
-        let stripped = tokio::task::spawn_blocking(move || qb_model::backup::without_history(&backup)).await;
+        let stripped =
+            tokio::task::spawn_blocking(move || qb_model::backup::without_history(&backup, known_log)).await;
         let bytes = stripped.map_err(|_| Problem::internal("Reading the signed state"))?.map_err(|why| {
             Problem::unavailable("Cannot read the signed state", why, "use another door of the site")
         })?;

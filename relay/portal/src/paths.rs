@@ -217,6 +217,11 @@ pub fn audit_archive(site: &str, from: u64, limit: u32) -> String {
     audit(site, from, limit) + "&archive=true"
 }
 
+/// The signed state, for a client that may have its trust log. Doors before 0.4 send that all the same.
+pub fn state_without(site: &str, known_log: Option<qb_model::Digest>) -> String {
+    known_log.map_or_else(|| state(site), |digest| format!("{}?trust_log={digest}", state(site)))
+}
+
 /// `?wait=10s`; empty if `wait` is zero.
 fn wait_query(wait: Duration) -> String {
     match wait.as_millis() {

@@ -158,8 +158,9 @@ pub trait Site: Send + Sync + 'static {
     async fn manifests(&self) -> Answer<Vec<ManifestView>> {
         Err(unsupported("Cannot list manifests"))
     }
-    /// The signed state without its history, for clients that cannot derive it from the audit records.
-    async fn state(&self) -> Answer<Upload> {
+    /// The signed state without its history, for clients that cannot derive it from the audit records. It may lack a
+    /// trust log with the [digest](qb_model::backup::log_digest) that the client names.
+    async fn state(&self, _known_log: Option<Digest>) -> Answer<Upload> {
         Err(unsupported("Cannot read the signed state"))
     }
     /// Applies what a relay delivers of the site's fleet, and answers with the site's position and report. The crate

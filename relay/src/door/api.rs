@@ -255,9 +255,9 @@ impl Site for RelayDoor {
         signed_copies::manifests(&self.relay.store, self.site()?).await
     }
 
-    async fn state(&self) -> Answer<Upload> {
+    async fn state(&self, known_log: Option<qb_model::Digest>) -> Answer<Upload> {
         let site = self.site()?;
-        let file = crate::state_copy::read(&self.relay.store, site).await?;
+        let file = crate::state_copy::read(&self.relay.store, site, known_log).await?;
         if file.length.is_some_and(|length| length <= ANSWER_BYTES as u64) {
             // A slow client then holds no stream of the link.
             return Ok(crate::state_copy::upload(request::collect(file, ANSWER_BYTES).await?));

@@ -306,7 +306,7 @@ impl Site for Door {
         Ok(stream::pending().boxed())
     }
     /// More than an ordinary answer over a link can have.
-    async fn state(&self) -> Answer<Upload> {
+    async fn state(&self, _: Option<qb_model::Digest>) -> Answer<Upload> {
         let bytes = Bytes::from(vec![7; 9 << 20]);
         Ok(Upload { length: Some(bytes.len() as u64), body: stream::iter([Ok(bytes)]).boxed() })
     }

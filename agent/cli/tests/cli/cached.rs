@@ -120,9 +120,10 @@ async fn attestation(State(site): Shared) -> Json<Attestation> {
     Json(site.lock().unwrap().attestation())
 }
 
-async fn signed_state(State(site): Shared) -> Vec<u8> {
+async fn signed_state(State(site): Shared, Query(query): Query<BTreeMap<String, String>>) -> Vec<u8> {
     let site = site.lock().unwrap();
-    backup::write(&site.attestation(), &site.signed.without_history())
+    let known_log = query.get("trust_log").map(|digest| digest.parse().unwrap());
+    backup::without_history(&backup::write(&site.attestation(), &site.signed), known_log).unwrap()
 }
 
 /// Pages of two records.

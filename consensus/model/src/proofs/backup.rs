@@ -7,7 +7,7 @@
 
 use crate::basics::ids::{Digest, SiteId};
 use crate::basics::limits::ATTESTATION_BYTES;
-use crate::judgement::trust::TrustState;
+use crate::judgement::trust::{TrustEntry, TrustState};
 use crate::orders::charter::Charter;
 use crate::proofs::attest::{Attestation, Attested, Unverified, Verifier};
 use crate::site::state::{SiteState, SnapshotError};
@@ -106,12 +106,23 @@ pub fn state_of(bytes: &[u8]) -> Option<&[u8]> {
 }
 
 /// A backup without audit records and anchors. It proves the state to a reader, but nothing can be restored from it.
+/// If its trust log has the [`log_digest`] `known`, that is left out too, and only [`read_state_with`] can put it back.
 ///
 /// # Errors
 /// The bytes are not a backup.
-pub fn without_history(bytes: &[u8]) -> Result<Vec<u8>, BackupError> {
-    let (proof, state) = split(bytes)?;
-    Ok(write(&proof, &SiteState::from_own_snapshot(state)?.without_history()))
+pub fn without_history(bytes: &[u8], known: Option<Digest>) -> Result<Vec<u8>, BackupError> {
+    let (mut proof, state) = split(bytes)?;
+    let mut state = SiteState::from_own_snapshot(state)?.without_history();
+    if known.is_some_and(|known| known == log_digest(state.trust().log())) {
+        (proof.trust, state) = (Vec::new(), state.with_trust_log(Vec::new()));
+    }
+    Ok(write(&proof, &state))
+}
+
+/// Names exactly these entries. The head of a log does not say which of them were dropped.
+pub fn log_digest(log: &[TrustEntry]) -> Digest {
+    // Serializing into memory fails for no type of the model.
+    Digest(Sha256::digest(postcard::to_stdvec(log).unwrap_or_default()).into())
 }
 
 /// Verifies that a majority of the voters signed the state in a backup. Its history may be missing, and is dropped.
@@ -128,8 +139,13 @@ pub fn read_state(site: SiteId, bytes: &[u8]) -> Result<(SiteState, Attested), B
 /// The bytes are not a backup, or the voters signed another state.
 pub fn read_state_with(verifier: &mut Verifier, bytes: &[u8]) -> Result<(SiteState, Attested), BackupError> {
     let (proof, state) = split(bytes)?;
-    let attested = verifier.verify(&proof.decode()?)?;
-    let state = SiteState::from_own_snapshot(state)?.without_history();
+    let (mut proof, mut state) = (proof.decode()?, SiteState::from_own_snapshot(state)?.without_history());
+    // The state's hash covers its log, so no other one fits in.
+    let is_left_out = proof.trust.is_empty() && state.trust().head() != state.site().0;
+    if let Some(known) = verifier.trust().filter(|_| is_left_out) {
+        (proof.trust, state) = (known.log().to_vec(), state.with_trust_log(known.log().to_vec()));
+    }
+    let attested = verifier.verify(&proof)?;
     is_attested(&state, &attested).map_err(BackupError::Other)?;
     Ok((state, attested))
 }

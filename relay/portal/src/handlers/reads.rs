@@ -4,6 +4,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse as _, Response};
+use qb_model::Digest;
 use qb_model::attest::Attestation;
 use qb_model::history::Period;
 use serde::Deserialize;
@@ -226,14 +227,21 @@ pub(crate) async fn manifests(context: RequestContext) -> JsonAnswer<Vec<Manifes
     context.site.manifests().await.map(Json)
 }
 
+/// Query parameters of the signed state.
+#[derive(Deserialize)]
+pub(crate) struct StateQuery {
+    trust_log: Option<Digest>,
+}
+
 /// Download the state that the voters signed, without its history.
 ///
 /// Clients start from it when audit records were deleted, after a restore, or when the leader chose a cluster's members.
 /// Otherwise the answer is the error `audit_complete`.
 #[utoipa::path(get, path = "/v1/sites/{site}/state", tag = "audit",
+    params(("trust_log" = Option<String>, Query, description = "Digest of a trust log that the client has. If it is the state's, the answer may leave it out.")),
     responses((status = 200, description = "The file.", content_type = "application/octet-stream")))]
-pub(crate) async fn state(context: RequestContext) -> Answer<Response> {
-    Ok(file(context.site.state().await?))
+pub(crate) async fn state(context: RequestContext, query: QueryParams<StateQuery>) -> Answer<Response> {
+    Ok(file(context.site.state(query.0.trust_log).await?))
 }
 
 /// Download a bundle.

@@ -277,7 +277,9 @@ impl Source<'_> {
         if !(is_trimmed || (read.is_ok() && is_useful)) {
             return read;
         }
-        let mut bytes = self.client.download(&paths::state(&self.id()), backup::MAX_BYTES).await;
+        let known_log = verifier.trust().map(|trust| backup::log_digest(trust.log()));
+        let mut bytes =
+            self.client.download(&paths::state_without(&self.id(), known_log), backup::MAX_BYTES).await;
         // A backup holds the same state, but is much larger and not given to every key.
         if bytes.is_err() && (is_trimmed || need == Need::Members || progress.latest.restored) {
             bytes = self.client.download(&paths::backup(&self.id()), backup::MAX_BYTES).await;

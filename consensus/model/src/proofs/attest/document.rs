@@ -198,7 +198,9 @@ fn entries(charter: &str, lines: &[EntryLine]) -> Result<Vec<TrustEntry>, Unveri
     for line in lines {
         let entry = TrustEntry {
             parent: head,
+            // Whoever verifies the entry reads it strictly.
             digest: TrustEntry::placeholder_digest(&line.envelope)
+                .or_else(|| Envelope::skim(line.envelope.as_bytes()).map(|read| read.digest()))
                 .map_or_else(|| digest(&line.envelope), Ok)?,
             index: line.index,
             log_time: line.log_time,

@@ -5,6 +5,7 @@ use sha2::{Digest as _, Sha256};
 use super::SiteState;
 use crate::basics::ids::Digest;
 use crate::basics::wire::{Hashing, hash_plain};
+use crate::judgement::trust::TrustEntry;
 
 /// Separates the state's hash from all others.
 const DOMAIN: &[u8] = b"qb/state/1\0";
@@ -16,6 +17,11 @@ impl SiteState {
         let mut copy = Self { audit: super::audit::Audit::default(), ..self.clone() };
         copy.anchors.forget();
         copy
+    }
+
+    /// This state with other entries as its trust log. Nothing is verified.
+    pub(crate) fn with_trust_log(self, log: Vec<TrustEntry>) -> Self {
+        Self { trust: self.trust.with_log(log), ..self }
     }
 
     /// SHA-256 over a domain and the plain form of everything, as all replicas of the site's feature level
