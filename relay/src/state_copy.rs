@@ -95,7 +95,7 @@ fn is_whole_beginning(view: &AuditView) -> bool {
 
 /// The signed state from the site, or from the copy while the site cannot be reached.
 pub(crate) async fn read(store: &Store, site: &LiveSite, known_log: Option<Digest>) -> Answer<Upload> {
-    let path = paths::state_without(&site.id().to_string(), known_log);
+    let path = paths::without_log(&paths::state(&site.id().to_string()), known_log);
     match request::download(site, path, backup::MAX_BYTES).await {
         Err(problem) if is_unavailable(&problem) => {
             store.signed_state(site.id()).await?.map(upload).ok_or(problem)

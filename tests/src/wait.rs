@@ -45,7 +45,10 @@ pub fn eventually<T>(limit: Duration, what: &str, mut look: impl FnMut() -> Resu
                 let seconds = limit.as_secs_f32();
                 return Err(anyhow!("{what}: not after {seconds} s: {why:#}"));
             }
-            Err(_) if IS_MEASURING.load(Ordering::Relaxed) => std::thread::sleep(pause),
+            // A measured time is then at most 5 % too long, or 2 ms.
+            Err(_) if IS_MEASURING.load(Ordering::Relaxed) => {
+                std::thread::sleep((begun.elapsed() / 20).clamp(PAUSE_MIN / 2, PAUSE_MAX));
+            }
             Err(_) => {
                 let left = limit.saturating_sub(begun.elapsed());
                 std::thread::sleep(backoff(checked.elapsed(), begun.elapsed()).min(left).max(pause));

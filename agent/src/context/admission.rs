@@ -14,10 +14,13 @@ use crate::membership::record::Membership;
 /// The file's name in the agent's state directory.
 pub const FILE: &str = "membership";
 
+/// A node's record of its membership. Only [`Admission::update`] changes it.
+pub type SharedRecord = Arc<Mutex<Arc<Membership>>>;
+
 /// The admission of this node.
 pub struct Admission {
     path: PathBuf,
-    record: Mutex<Arc<Membership>>,
+    record: SharedRecord,
     /// True once the node is a member: an administrator or a join token admitted it, or it founded the site.
     pub admitted: watch::Sender<bool>,
     /// The knock port at which a member of the founded site answered while this node was not admitted.
@@ -32,7 +35,7 @@ impl Admission {
         let admitted = record.as_ref().is_some_and(|record| record.admit.is_some());
         Self {
             path: state.join(FILE),
-            record: Mutex::new(Arc::new(record.unwrap_or_default())),
+            record: Arc::new(Mutex::new(Arc::new(record.unwrap_or_default()))),
             admitted: watch::channel(admitted).0,
             founded_at: Mutex::default(),
             relay_knows_members: Mutex::default(),
@@ -47,6 +50,11 @@ impl Admission {
     /// The stored record as it is now.
     pub fn record(&self) -> Arc<Membership> {
         self.record.lock().clone()
+    }
+
+    /// The record as it changes, for a part of the agent that has no [`Admission`].
+    pub fn shared_record(&self) -> SharedRecord {
+        self.record.clone()
     }
 
     /// Changes the record, and writes the file if the record is different afterwards.

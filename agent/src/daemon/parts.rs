@@ -72,11 +72,16 @@ impl Agent {
         let events = Arc::new(Events::default());
         let epochs = Epochs::open(&config.state, &enrolment.charter)?;
         let signatures = Arc::new(AttestationStore::open(&config.state, epochs.trust())?);
-        let (machines, state) =
-            StateMachineFactory::new(epochs.beginning()?, events.clone(), signatures.clone());
+        let admission = Admission::new(&config.state, admission(&config, &enrolment, &identity)?);
+        let (machines, state) = StateMachineFactory::new(
+            epochs.beginning()?,
+            events.clone(),
+            signatures.clone(),
+            admission.shared_record(),
+        );
         let store = Blobs::open(config.state.join("blobs"))?;
         let node = Node::new(NodeParts {
-            admission: Admission::new(&config.state, admission(&config, &enrolment, &identity)?),
+            admission,
             facts: host::facts(&config)?,
             config,
             identity,

@@ -4,13 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use qb_consensus::{Machine, MachineError, Objector, Shared, SnapshotReader, Verified};
+use qb_model::attest::Verifier;
 use qb_model::backup::{self, Backup};
+use qb_model::charter::Charter;
 use qb_model::limits::HOUR_MS;
 use qb_model::state::SiteState;
+use qb_model::trust::{TrustState, retrace_log};
 use qb_model::{Millis, NodeId, RaftId};
 use tokio::sync::watch;
 
 use super::attestation::{AttestationStore, ProvedState, prove};
+use crate::context::admission::SharedRecord;
 use crate::context::events;
 use crate::context::events::Events;
 use crate::host::clock;
@@ -23,6 +27,7 @@ pub struct StateMachineFactory {
     published: watch::Sender<Arc<SiteState>>,
     events: Arc<Events>,
     attest: Arc<AttestationStore>,
+    membership: SharedRecord,
 }
 
 /// The state machine of one epoch on this node.
@@ -38,9 +43,10 @@ impl StateMachineFactory {
         state: SiteState,
         events: Arc<Events>,
         attest: Arc<AttestationStore>,
+        membership: SharedRecord,
     ) -> (Self, watch::Receiver<Arc<SiteState>>) {
         let (published, watched) = watch::channel(Arc::new(state));
-        (Self { published, events, attest }, watched)
+        (Self { published, events, attest, membership }, watched)
     }
 
     /// Creates the state machine of an epoch from its first state. The last published state stays until an
@@ -52,11 +58,21 @@ impl StateMachineFactory {
 }
 
 impl SiteMachine {
+    /// The longest trust log that this node has verified. A new node has that of its admission.
+    fn verified_trust(&self) -> TrustState {
+        let (own, record) = (self.state.trust(), self.with.membership.lock().clone());
+        let admit = record.admit.as_ref().filter(|_| own.log().is_empty());
+        let admitted =
+            admit.and_then(|admit| retrace_log(&Charter::verify(own.charter()).ok()?, &admit.trust_log).ok());
+        admitted.unwrap_or_else(|| own.clone())
+    }
+
     /// Verifies a state that another member has sent: a majority of the voters must have signed it, and it
     /// must contain everything that this node already knows.
     fn verified(&self, snapshot: &[u8]) -> Result<SiteState, MachineError> {
-        let Backup { state, attested, .. } =
-            backup::read_over(&self.state, snapshot).map_err(|e| MachineError(e.to_string()))?;
+        let mut verifier = Verifier::knowing(self.verified_trust());
+        let Backup { state, attested, .. } = backup::read_over_with(&mut verifier, &self.state, snapshot)
+            .map_err(|e| MachineError(e.to_string()))?;
         let set = self.with.attest.set();
         if set.is_some_and(|set| set.epoch == attested.epoch && set.seq > attested.voters.seq) {
             return Err(MachineError("it was signed by voters that have been replaced since".into()));

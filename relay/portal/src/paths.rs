@@ -217,9 +217,10 @@ pub fn audit_archive(site: &str, from: u64, limit: u32) -> String {
     audit(site, from, limit) + "&archive=true"
 }
 
-/// The signed state, for a client that may have its trust log. Doors before 0.4 send that all the same.
-pub fn state_without(site: &str, known_log: Option<qb_model::Digest>) -> String {
-    known_log.map_or_else(|| state(site), |digest| format!("{}?trust_log={digest}", state(site)))
+/// The path of [`attestation`] or [`state`], for a client that has the trust log with this digest. Doors before 0.4 send
+/// the log all the same.
+pub fn without_log(path: &str, known: Option<qb_model::Digest>) -> String {
+    known.map_or_else(|| path.to_owned(), |digest| format!("{path}?trust_log={digest}"))
 }
 
 /// `?wait=10s`; empty if `wait` is zero.

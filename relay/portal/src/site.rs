@@ -159,7 +159,7 @@ pub trait Site: Send + Sync + 'static {
         Err(unsupported("Cannot list manifests"))
     }
     /// The signed state without its history, for clients that cannot derive it from the audit records. It may lack a
-    /// trust log with the [digest](qb_model::backup::log_digest) that the client names.
+    /// trust log with the [digest](qb_model::attest::known_log) that the client names.
     async fn state(&self, _known_log: Option<Digest>) -> Answer<Upload> {
         Err(unsupported("Cannot read the signed state"))
     }

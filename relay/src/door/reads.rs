@@ -21,7 +21,7 @@ use crate::site::Link;
 use crate::site::LiveSite;
 use crate::site::alerts;
 use crate::site::packed::PackedSite;
-use crate::site::views::ViewKind;
+use crate::site::views::{ViewKind, ViewRequest};
 use crate::store::Store;
 
 /// A view, and when it was read if it is not current.
@@ -32,8 +32,10 @@ pub(super) struct Seen<T> {
 
 /// Reads a view from the site, or returns the stored one.
 pub(super) async fn view<T: DeserializeOwned>(site: &LiveSite, part: ViewKind) -> Answer<Seen<T>> {
-    let why = match request::send_to_site(site, &LinkRequest::get(part.path(site.id())), ASK).await {
-        SiteAnswer::Response(response) if response.status.is_success() => {
+    let asked = ViewRequest::new(part, &site.verified());
+    let why = match request::send_to_site(site, &LinkRequest::get(asked.path.clone()), ASK).await {
+        SiteAnswer::Response(mut response) if response.status.is_success() => {
+            response.body = asked.complete(response.body);
             let value = request::decode(&response)?;
             site.views.store(part, response.body, now());
             return Ok(Seen { value, stale: None });

@@ -13,7 +13,7 @@ use crate::limits::{ASK, FLEET_REFRESH_FACTOR, FLEET_REFRESH_SPREAD, REFRESH_MIN
 use crate::link::request::{self, LinkRequest};
 use crate::relay::Relay;
 use crate::site::LiveSite;
-use crate::site::views::ViewKind;
+use crate::site::views::{ViewKind, ViewRequest};
 
 /// Reads a site's views after each change and at regular intervals, as long as the relay serves it.
 pub(crate) async fn refresh_views(relay: Arc<Relay>, site: Arc<LiveSite>) {
@@ -94,9 +94,10 @@ async fn read_all(site: &Arc<LiveSite>) -> Vec<(&'static str, Vec<u8>, u64)> {
     let mut new = Vec::new();
     for part in ViewKind::ALL {
         let Some(link) = site.links.gateway() else { break };
-        let at = now();
-        match request::send(&link, LinkRequest::get(part.path(site.id())), ASK).await {
-            Ok(response) if response.status.is_success() => {
+        let (at, asked) = (now(), ViewRequest::new(part, &site.verified()));
+        match request::send(&link, LinkRequest::get(asked.path.clone()), ASK).await {
+            Ok(mut response) if response.status.is_success() => {
+                response.body = asked.complete(response.body);
                 if part == ViewKind::Attestation {
                     compare_checkpoint(site, response.body.clone(), at).await;
                 }

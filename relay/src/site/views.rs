@@ -5,11 +5,14 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use qb_model::SiteId;
-use qb_model::attest::Attestation;
+use qb_model::attest::{Attestation, known_log};
+use qb_model::trust::TrustEntry;
 use qb_portal::paths;
 use qb_portal::view::{AdminView, AlertView, BundleView, ClusterView, Head, IntentView, NodeView, SiteView};
 use serde::de::DeserializeOwned;
 use tokio::sync::Notify;
+
+use super::packed::PackedSite;
 
 /// A view of a site that the relay stores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,6 +88,33 @@ impl ViewKind {
             Self::Head => is::<Head>(json),
             Self::Attestation => is::<Attestation>(json),
         }
+    }
+}
+
+/// A request for a view. The site need not send the trust log that the relay has.
+pub(crate) struct ViewRequest {
+    pub(crate) path: String,
+    /// The log that the path names; empty if it names none.
+    known: Vec<TrustEntry>,
+}
+
+impl ViewRequest {
+    pub(crate) fn new(part: ViewKind, site: &PackedSite) -> Self {
+        let log = if part == ViewKind::Attestation { site.whole_log() } else { Vec::new() };
+        let digest = known_log(&log);
+        let known = if digest.is_some() { log } else { Vec::new() };
+        Self { path: paths::without_log(&part.path(site.trust.site()), digest), known }
+    }
+
+    /// The whole view from the site's answer. One that cannot be read stays as it is.
+    pub(crate) fn complete(&self, json: Bytes) -> Bytes {
+        let whole = || {
+            let mut document = serde_json::from_slice::<Attestation>(&json).ok()?;
+            document.put_back(&self.known);
+            serde_json::to_vec(&document).ok()
+        };
+        let whole = if self.known.is_empty() { None } else { whole() };
+        whole.map_or(json, Bytes::from)
     }
 }
 

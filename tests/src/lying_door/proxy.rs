@@ -232,6 +232,10 @@ impl Shared {
         while !is_last {
             let mut request = Message::read_head(client)?;
             request.read_body(client)?;
+            // The door then sends the whole trust log, so that there is one to lie about.
+            if let Some((start, _)) = request.start.split_once("?trust_log=") {
+                request.start = start.to_owned();
+            }
             is_last = request.header("connection") == Some("close");
             if request.header("upgrade").is_some() {
                 let mut state = self.state();

@@ -38,6 +38,8 @@ struct Site {
     requested: Vec<u64>,
     /// Labels that somebody else sets just before the next intent arrives.
     rival: Option<&'static str>,
+    /// Answers that had the trust log.
+    logs_sent: usize,
 }
 
 type Shared = State<Arc<Mutex<Site>>>;
@@ -103,7 +105,7 @@ impl Site {
         let sig = Signature(voter.sign(Purpose::Checkpoint, &body));
         Attestation::from(&Proof {
             charter: state.charter().to_vec(),
-            trust: vec![],
+            trust: state.trust().log().to_vec(),
             founding: state.audit().first().map(|record| record.body.clone()),
             roster: vec![],
             voters: vec![],
@@ -116,14 +118,26 @@ impl Site {
     }
 }
 
-async fn attestation(State(site): Shared) -> Json<Attestation> {
-    Json(site.lock().unwrap().attestation())
+fn known_log(query: &BTreeMap<String, String>) -> Option<Digest> {
+    query.get("trust_log").map(|digest| digest.parse().unwrap())
+}
+
+async fn attestation(
+    State(site): Shared,
+    Query(query): Query<BTreeMap<String, String>>,
+) -> Json<Attestation> {
+    let mut site = site.lock().unwrap();
+    let mut attestation = site.attestation();
+    site.logs_sent += usize::from(!attestation.leave_out(known_log(&query)));
+    Json(attestation)
 }
 
 async fn signed_state(State(site): Shared, Query(query): Query<BTreeMap<String, String>>) -> Vec<u8> {
-    let site = site.lock().unwrap();
-    let known_log = query.get("trust_log").map(|digest| digest.parse().unwrap());
-    backup::without_history(&backup::write(&site.attestation(), &site.signed), known_log).unwrap()
+    let mut site = site.lock().unwrap();
+    let whole = backup::write(&site.attestation(), &site.signed);
+    let sent = backup::without_history(&whole, known_log(&query)).unwrap();
+    site.logs_sent += usize::from(sent == backup::without_history(&whole, None).unwrap());
+    sent
 }
 
 /// Pages of two records.
@@ -170,8 +184,15 @@ impl Door {
         let key = KeyFile::load(&folder.path().join("config/keys/lyon.key")).unwrap();
         let founder = key.open(|| Ok(Zeroizing::new(String::new()))).unwrap();
         let (state, node) = (SiteState::new(&charter).unwrap(), made::waiting_node(1));
-        let mut site =
-            Site { founder, signed: state.clone(), state, oldest: 1, requested: vec![], rival: None };
+        let mut site = Site {
+            founder,
+            signed: state.clone(),
+            state,
+            oldest: 1,
+            requested: vec![],
+            rival: None,
+            logs_sent: 0,
+        };
         let nodes = vec![AuthorizedNode { node: node.id, host: node.name, knock: Digest([0; 32]) }];
         let envelope = site.sign(Action::SiteFound { nodes });
         site.apply(&Command::Found(Found { charter, envelope, at: now() }));
@@ -299,4 +320,31 @@ fn a_later_step_of_apply_overwrites_nothing_that_changed_after_the_plan() {
         let all = door.site().labels();
         assert!(ran.code == code && all.contains("z=1") && all.contains(labels), "{all}: {ran:?}");
     }
+}
+
+#[test]
+fn a_long_trust_log_is_sent_only_when_it_has_changed() {
+    let door = Door::new();
+    let add_publishers = |seeds: std::ops::Range<u8>| {
+        let mut site = door.site();
+        for seed in seeds {
+            let key = SecretKey::from_bytes(&[seed; 32]).public_key();
+            let envelope =
+                site.sign(Action::PublisherAdd { publisher: format!("p{seed}").parse().unwrap(), key });
+            site.apply(&Command::Intent(envelope));
+            let envelope = site.sign(Action::PublisherRemove { key });
+            site.apply(&Command::Intent(envelope));
+        }
+        site.checkpoint();
+    };
+    add_publishers(50..60);
+    door.site().oldest = 3;
+    for (label, sent) in [("a=2", 1), ("a=3", 1)] {
+        let ran = door.label(label);
+        assert!(ran.code == 0 && door.site().logs_sent == sent, "{ran:?}");
+    }
+    add_publishers(60..61);
+    let ran = door.label("a=4");
+    assert!(ran.code == 0 && door.site().logs_sent == 2, "{ran:?}");
+    assert_eq!(door.site().labels(), "a=4");
 }

@@ -2,7 +2,12 @@
 //! has seen before.
 
 use qb_model::Millis;
-use qb_model::attest::{Attestation, Attested, Unverified, Verdict, Verifier, compare, judge_door};
+use qb_model::attest::{
+    Attestation, Attested, Unverified, Verdict, Verifier, compare, judge_door, known_log,
+};
+use qb_model::limits::ATTESTATION_BYTES;
+use qb_model::trust::TrustState;
+use qb_portal::paths;
 
 use crate::context::session::Session;
 use crate::error::{Error, sentence};
@@ -116,6 +121,15 @@ pub fn remember(memory: &mut Memory, rows: &[DoorRow]) {
     }
 }
 
+/// Reads a door's attestation. It need not send the trust log that the verifier has.
+pub(crate) async fn fetch(source: &Source<'_>, verifier: &Verifier) -> Result<Attestation, Error> {
+    let known = verifier.trust().map(TrustState::log).unwrap_or_default();
+    let path = paths::without_log(&paths::attestation(&source.site.config.id.to_string()), known_log(known));
+    let mut document: Attestation = source.client.get_bounded(&path, ATTESTATION_BYTES).await?;
+    document.put_back(known);
+    Ok(document)
+}
+
 /// Checks what a door returned, and remembers its state.
 fn check_door(
     source: &Source<'_>,
@@ -144,7 +158,9 @@ fn check_door(
 /// The file with remembered states cannot be read or written.
 pub async fn check_session(session: &Session) -> Result<DoorRow, Error> {
     let source = session.source();
-    check_door(&source, &mut source.verifier(), &session.api.attestation().await)
+    let mut verifier = source.verifier();
+    let answer = fetch(&source, &verifier).await;
+    check_door(&source, &mut verifier, &answer)
 }
 
 /// Returns the door's valid checkpoint and a warning. An old or unsigned state causes a warning only, since the

@@ -7,7 +7,7 @@
 
 use crate::basics::ids::{Digest, SiteId};
 use crate::basics::limits::ATTESTATION_BYTES;
-use crate::judgement::trust::{TrustEntry, TrustState};
+use crate::judgement::trust::TrustState;
 use crate::orders::charter::Charter;
 use crate::proofs::attest::{Attestation, Attested, Unverified, Verifier};
 use crate::site::state::{SiteState, SnapshotError};
@@ -90,7 +90,19 @@ pub fn read_with(verifier: &mut Verifier, bytes: &[u8]) -> Result<Backup, Backup
 /// # Errors
 /// The first thing that does not stand.
 pub fn read_over(held: &SiteState, bytes: &[u8]) -> Result<Backup, BackupError> {
-    take(&mut Verifier::knowing(held.trust().clone()), Some(held), bytes)
+    read_over_with(&mut Verifier::knowing(held.trust().clone()), held, bytes)
+}
+
+/// As [`read_over`], for a member that has verified more of the trust log than its state has.
+///
+/// # Errors
+/// The first thing that does not stand.
+pub fn read_over_with(
+    verifier: &mut Verifier,
+    held: &SiteState,
+    bytes: &[u8],
+) -> Result<Backup, BackupError> {
+    take(verifier, Some(held), bytes)
 }
 
 /// Whether bytes begin as a backup.
@@ -106,23 +118,17 @@ pub fn state_of(bytes: &[u8]) -> Option<&[u8]> {
 }
 
 /// A backup without audit records and anchors. It proves the state to a reader, but nothing can be restored from it.
-/// If its trust log has the [`log_digest`] `known`, that is left out too, and only [`read_state_with`] can put it back.
+/// A trust log that is [`known`](crate::proofs::attest::known_log) is left out too, and only [`read_state_with`] can put it back.
 ///
 /// # Errors
 /// The bytes are not a backup.
 pub fn without_history(bytes: &[u8], known: Option<Digest>) -> Result<Vec<u8>, BackupError> {
     let (mut proof, state) = split(bytes)?;
     let mut state = SiteState::from_own_snapshot(state)?.without_history();
-    if known.is_some_and(|known| known == log_digest(state.trust().log())) {
-        (proof.trust, state) = (Vec::new(), state.with_trust_log(Vec::new()));
+    if proof.leave_out(known) {
+        state = state.with_trust_log(Vec::new());
     }
     Ok(write(&proof, &state))
-}
-
-/// Names exactly these entries. The head of a log does not say which of them were dropped.
-pub fn log_digest(log: &[TrustEntry]) -> Digest {
-    // Serializing into memory fails for no type of the model.
-    Digest(Sha256::digest(postcard::to_stdvec(log).unwrap_or_default()).into())
 }
 
 /// Verifies that a majority of the voters signed the state in a backup. Its history may be missing, and is dropped.

@@ -6,12 +6,10 @@ mod samples;
 
 use std::fs::read;
 
-use qb_model::attest::Verifier;
 use qb_model::audit::verify_chain;
 use qb_model::charter::Charter;
 use qb_model::enrolment::Enrolment;
 use qb_model::envelope::Envelope;
-use qb_model::trust::replay_log;
 use qb_model::{backup, token};
 
 #[test]
@@ -49,25 +47,5 @@ fn proposals_by_passkey_and_sign_on_of_every_release_are_kept() {
         }
         open.sort();
         assert_eq!(open, ["cluster.delete by sso", "heal.pause by passkey"], "{version}");
-    }
-}
-
-#[test]
-fn a_signed_state_lacks_its_trust_log_only_for_a_reader_who_has_it() {
-    for (version, dir) in samples::of("files") {
-        let file = |name: &str| read(dir.path().join(name)).unwrap();
-        let (site, whole) = (Enrolment::parse(&file("site.enroll.json")).unwrap().site, file("lyon.backup"));
-        let mut verifier = Verifier::new(site);
-        let expected = backup::read_state_with(&mut verifier, &whole).unwrap();
-        let log = expected.0.trust().log();
-        let signed = |known: &[_]| backup::without_history(&whole, Some(backup::log_digest(known))).unwrap();
-        let (short, older) = (signed(log), &log[..log.len() - 1]);
-        assert!(short.len() + 2 * log[0].envelope.len() < signed(older).len(), "{version}");
-        assert_eq!(backup::read_state(site, &signed(older)).unwrap(), expected, "{version}");
-        assert_eq!(backup::read_state_with(&mut verifier, &short).unwrap(), expected, "{version}");
-        let charter = Charter::verify(expected.0.charter()).unwrap();
-        for mut other in [Verifier::new(site), Verifier::knowing(replay_log(&charter, older).unwrap())] {
-            assert!(backup::read_state_with(&mut other, &short).is_err(), "{version}");
-        }
     }
 }

@@ -227,9 +227,9 @@ pub(crate) async fn manifests(context: RequestContext) -> JsonAnswer<Vec<Manifes
     context.site.manifests().await.map(Json)
 }
 
-/// Query parameters of the signed state.
+/// Query parameters of an answer that has the trust log.
 #[derive(Deserialize)]
-pub(crate) struct StateQuery {
+pub(crate) struct ProofQuery {
     trust_log: Option<Digest>,
 }
 
@@ -238,9 +238,9 @@ pub(crate) struct StateQuery {
 /// Clients start from it when audit records were deleted, after a restore, or when the leader chose a cluster's members.
 /// Otherwise the answer is the error `audit_complete`.
 #[utoipa::path(get, path = "/v1/sites/{site}/state", tag = "audit",
-    params(("trust_log" = Option<String>, Query, description = "Digest of a trust log that the client has. If it is the state's, the answer may leave it out.")),
+    params(("trust_log" = Option<String>, Query, description = "Digest of a trust log that the client has. If it is the site's, the answer may leave it out.")),
     responses((status = 200, description = "The file.", content_type = "application/octet-stream")))]
-pub(crate) async fn state(context: RequestContext, query: QueryParams<StateQuery>) -> Answer<Response> {
+pub(crate) async fn state(context: RequestContext, query: QueryParams<ProofQuery>) -> Answer<Response> {
     Ok(file(context.site.state(query.0.trust_log).await?))
 }
 
@@ -383,9 +383,15 @@ pub(crate) async fn head(context: RequestContext) -> JsonAnswer<Head> {
 
 /// Read the newest checkpoint that a majority of the voters signed, with all documents that verify it from the charter.
 #[utoipa::path(get, path = "/v1/sites/{site}/attestation", tag = "site",
+    params(("trust_log" = Option<String>, Query, description = "Digest of a trust log that the client has. If it is the site's, the answer may leave it out.")),
     responses((status = 200, body = crate::view::schemas::Attestation)))]
-pub(crate) async fn attestation(context: RequestContext) -> JsonAnswer<Attestation> {
-    context.site.attestation().await.map(Json)
+pub(crate) async fn attestation(
+    context: RequestContext,
+    query: QueryParams<ProofQuery>,
+) -> JsonAnswer<Attestation> {
+    let mut attestation = context.site.attestation().await?;
+    attestation.leave_out(query.0.trust_log);
+    Ok(Json(attestation))
 }
 
 /// Read the signed charter. The digest of its payload is the site's id.

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use qb_model::NodeId;
-use qb_model::attest::{Attestation, Attested, Verifier};
+use qb_model::attest::{Attestation, Attested, Verifier, known_log};
 use qb_model::audit::{ChainBreak, ChainFault};
 use qb_model::backup;
 use qb_model::chain::AuditRecord;
-use qb_model::limits::ATTESTATION_BYTES;
 use qb_model::proofs::verified::VerifiedSite;
 use qb_model::trust::TrustState;
 use qb_portal::limits::AUDIT_RECORDS;
@@ -136,8 +135,8 @@ impl Source<'_> {
         let (epoch, before) = (cached.site.trust.epoch(), (cached.site.head, cached.site.is_exact()));
         let trusted = cached.site.trust.clone();
         let seen = Memory::load(&known)?.head;
-        let document = self.client.get_bounded(&paths::attestation(&self.id()), ATTESTATION_BYTES).await;
         let mut verifier = Verifier::knowing(trusted.clone());
+        let document = attestation::fetch(self, &verifier).await;
         let (checkpoint, warning) = attestation::check_for_signing(self, &mut verifier, &document)?;
 
         let mut progress = Progress::new(cached, checkpoint.as_ref());
@@ -277,9 +276,9 @@ impl Source<'_> {
         if !(is_trimmed || (read.is_ok() && is_useful)) {
             return read;
         }
-        let known_log = verifier.trust().map(|trust| backup::log_digest(trust.log()));
-        let mut bytes =
-            self.client.download(&paths::state_without(&self.id(), known_log), backup::MAX_BYTES).await;
+        let known = verifier.trust().and_then(|trust| known_log(trust.log()));
+        let path = paths::without_log(&paths::state(&self.id()), known);
+        let mut bytes = self.client.download(&path, backup::MAX_BYTES).await;
         // A backup holds the same state, but is much larger and not given to every key.
         if bytes.is_err() && (is_trimmed || need == Need::Members || progress.latest.restored) {
             bytes = self.client.download(&paths::backup(&self.id()), backup::MAX_BYTES).await;

@@ -212,10 +212,14 @@ fn entries(charter: &str, lines: &[EntryLine]) -> Result<Vec<TrustEntry>, Unveri
     Ok(all)
 }
 
+impl From<&TrustEntry> for EntryLine {
+    fn from(entry: &TrustEntry) -> Self {
+        Self { index: entry.index, log_time: entry.log_time, envelope: text(&entry.envelope) }
+    }
+}
+
 impl From<&Proof> for Attestation {
     fn from(proof: &Proof) -> Self {
-        let entry =
-            |e: &TrustEntry| EntryLine { index: e.index, log_time: e.log_time, envelope: text(&e.envelope) };
         let cited = |c: &CitedEnvelope| EntryLine {
             index: c.index,
             log_time: c.log_time,
@@ -224,7 +228,7 @@ impl From<&Proof> for Attestation {
         Self {
             v: 1,
             charter: text(&proof.charter),
-            trust: proof.trust.iter().map(entry).collect(),
+            trust: proof.trust.iter().map(EntryLine::from).collect(),
             founding: proof.founding.as_deref().map(text),
             roster: proof.roster.iter().map(cited).collect(),
             voters: proof.voters.iter().map(BodyLine::from).collect(),

@@ -65,6 +65,7 @@
 //! Vectors: `tests/golden/attest.json`.
 
 mod document;
+mod known;
 mod memory;
 mod shortcuts;
 mod standing;
@@ -74,6 +75,7 @@ mod voters;
 pub use document::{
     Attestation, BodyLine, CitedEnvelope, EntryLine, KeySignature, Proof, SignatureLine, SignedBody,
 };
+pub use known::known_log;
 pub use memory::{Differ, Memory, Verdict, compare, judge, judge_door};
 pub use shortcuts::{KEPT_CHANGES, SHORTCUT_LEVEL, continues, countersigners, shorten};
 pub use standing::Standing;
