@@ -7,6 +7,7 @@
 //! When many nodes are unhealthy at once, the cause is more likely the network or qb itself, and nothing is done.
 
 use super::{text, why};
+use crate::basics::driver::capabilities;
 use crate::basics::ids::{Millis, NodeId};
 use crate::basics::words::span;
 use crate::orders::action::HealingPolicy;
@@ -233,8 +234,10 @@ impl<'a> Healing<'a> {
     /// Otherwise returns what the cause must add, since the reports of a very large cluster never name its volumes.
     fn check_volumes(&self, healing: &HealingNode, sick: &NodeRecord) -> Result<&'static str, String> {
         let (name, host) = (&healing.cluster, &sick.host);
-        let read = |cluster| why::kubernetes(self.state, self.board, cluster, self.now);
-        let Some(health) = self.state.cluster(name).and_then(read) else { return Ok("") };
+        let runs_kubernetes = |cluster: &&Cluster| capabilities(cluster.driver.as_str()).kubernetes;
+        let Some(cluster) = self.state.cluster(name).filter(runs_kubernetes) else { return Ok("") };
+        let health = why::kubernetes(self.state, self.board, cluster, self.now)
+            .ok_or("waits until a control plane node reports whether it has local volumes")?;
         let Some(losses) = &health.losses else {
             self.wait(healing.since, VOLUMES_KNOWN_S, "will be replaced")?;
             return Ok(", and may have local volumes, which stay behind");

@@ -2,6 +2,7 @@
 
 use qb_model::action::Action;
 use qb_model::assignment::NodeResult;
+use qb_model::board::{KubernetesHealth, LossEffect, Losses, NodeLoss, Upkeep};
 use qb_model::care::HealingPolicy;
 use qb_model::command::Command;
 use qb_model::ids::Millis;
@@ -24,11 +25,27 @@ fn healed(workers: u8, budget: u16, replace_after_s: Option<u32>) -> Site {
     site
 }
 
+/// What the control plane node has just read of its cluster.
+fn reading(now: Millis, losses: Option<Losses>) -> Upkeep {
+    Upkeep {
+        cluster: crate::support::name("blue"),
+        certificate: "pki/apiserver.crt".into(),
+        ends: Millis(u64::MAX),
+        backups: Vec::new(),
+        backups_signature: None,
+        authorities: Vec::new(),
+        replacement: None,
+        trouble: (String::new(), String::new()),
+        kubernetes: Some(KubernetesHealth { read: now, after: now, losses, ..Default::default() }),
+    }
+}
+
 /// What the leader thinks after so many seconds in which only these nodes were silent.
 fn after(site: &mut Site, seconds: u64, silent: &[u8]) -> Assessment {
     site.wait(seconds * 1_000);
     for seed in (101..101 + site.state.nodes().len() as u8).filter(|seed| !silent.contains(seed)) {
-        site.report(seed, |_| {});
+        let upkeep = (seed == 102).then(|| reading(site.now, Some(Losses::default())));
+        site.report(seed, |report| report.upkeep = upkeep);
     }
     Healing { state: &site.state, board: &site.board, watching: Millis(0), now: site.now }.assess()
 }
@@ -109,7 +126,6 @@ fn a_worker_is_replaced_by_the_policy_alone_and_a_control_plane_node_never() {
 
 #[test]
 fn no_local_volume_is_left_behind_without_a_word() {
-    use qb_model::board::{KubernetesHealth, LossEffect, Losses, NodeLoss, Upkeep};
     let losses = |kind: &str, node: &str, more_have_claims| {
         let effect = LossEffect { kind: kind.into(), about: "pvc shop/data".into(), text: String::new() };
         let nodes = vec![NodeLoss { node: node.into(), effects: vec![effect], more: 0 }];
@@ -132,18 +148,7 @@ fn no_local_volume_is_left_behind_without_a_word() {
         step(&mut site, 61, &[103]).unwrap();
         after(&mut site, seconds, &[103]);
         site.wait(1);
-        let health = KubernetesHealth { read: site.now, after: site.now, losses, ..Default::default() };
-        let upkeep = Upkeep {
-            cluster: crate::support::name("blue"),
-            certificate: "pki/apiserver.crt".into(),
-            ends: Millis(u64::MAX),
-            backups: Vec::new(),
-            backups_signature: None,
-            authorities: Vec::new(),
-            replacement: None,
-            trouble: (String::new(), String::new()),
-            kubernetes: Some(health),
-        };
+        let upkeep = reading(site.now, losses);
         site.report(102, |report| report.upkeep = Some(upkeep));
         let seen =
             Healing { state: &site.state, board: &site.board, watching: Millis(0), now: site.now }.assess();
@@ -153,6 +158,18 @@ fn no_local_volume_is_left_behind_without_a_word() {
             _ => panic!("{seen:?} is not {expected:?}"),
         }
     }
+}
+
+#[test]
+fn no_worker_is_replaced_while_nobody_reads_its_cluster() {
+    let mut site = healed(4, 1, Some(0));
+    step(&mut site, 61, &[103]).unwrap();
+    assert!(after(&mut site, 600, &[103]).cases[0].next.is_ok());
+    site.wait(1);
+    site.report(102, |_| {});
+    let seen =
+        Healing { state: &site.state, board: &site.board, watching: Millis(0), now: site.now }.assess();
+    assert!(seen.cases[0].next.as_ref().is_err_and(|why| why.contains("local volumes")), "{seen:?}");
 }
 
 #[test]

@@ -41,9 +41,10 @@ pub(super) async fn read(
     if let Some(last) = last
         && pods as usize > PAGE
         && last.read.elapsed() < (KEPT.0 * pods).min(KEPT.1)
+        // Healing takes missing losses for a cluster that is too large, so outdated ones are judged again at once.
+        && (last.nodes == states || last.losses.is_none())
     {
-        // What was judged of other nodes no longer holds.
-        return Ok(Summary { losses: last.losses.filter(|_| last.nodes == states), ..last });
+        return Ok(last);
     }
     let (mut requested, mut cluster) = (Capacity::default(), Cluster::of_nodes(nodes));
     let running = Resource::Pods.all().fields("status.phase!=Succeeded,status.phase!=Failed");
