@@ -48,7 +48,7 @@ impl Prepared {
         if !is_large {
             // The version names what is in the bundle, so sites that differ only in their Secrets share one.
             let all = json!([contents.objects, rendered.images.carried, input.args.arches]);
-            rendered.version = input.version(&Digest(Sha256::digest(all.to_string()).into()).to_string())?;
+            rendered.version = input.version(&Digest(Sha256::digest(all.to_string()).into()).short())?;
         }
         Ok(Self { input, rendered, encrypted, is_large })
     }
