@@ -2,6 +2,8 @@
 //! group grows.
 
 use anyhow::{Context as _, Result, ensure};
+use qb_model::attest::{Attestation, verify};
+use qb_model::charter::Charter;
 use qb_tests::site::Site;
 use qb_tests::wait::eventually;
 use serde_json::Value;
@@ -19,7 +21,13 @@ fn proved_throughout(site: &mut Site) -> Result<()> {
     verified(site, 5, 0)?;
     grown(site)?;
     // The founder alone signed that three vote; two of these three sign from now on.
-    verified(site, 5, 1)?;
+    // An old site has links already, so their number does not show that.
+    eventually(SOON, "three voters are proved", || {
+        let proof = site.get::<Attestation>("/attestation")?.decode()?;
+        let signed = verify(Charter::verify(&proof.charter)?.site_id(), &proof)?;
+        ensure!(signed.voters.nodes.len() == 3, "{:?}", signed.voters);
+        Ok(())
+    })?;
     let before = index(&verified(site, 5, 1)?)?;
 
     let leader = site.wait_for_leader()?;
