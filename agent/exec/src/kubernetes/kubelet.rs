@@ -13,7 +13,7 @@ use crate::service::progress::StepError;
 /// The first minor version whose kubelet does not start with `cgroupDriver` in its configuration.
 const REFUSES_CGROUP_DRIVER: u32 = 38;
 /// Its configuration.
-pub(super) const CONFIG: &str = "var/lib/kubelet/config.yaml";
+pub(crate) const CONFIG: &str = "var/lib/kubelet/config.yaml";
 const CONFIG_BYTES: u64 = 256 * 1024;
 /// The kubelet's certificate and key.
 pub(crate) const CERTIFICATE: &str = "/var/lib/kubelet/pki/kubelet-client-current.pem";

@@ -16,7 +16,7 @@ use crate::service::progress::StepError;
 /// The links to qb's programs that run. Only root writes the links and their targets.
 const RUNNING: &str = "run/qb/bin";
 /// Where systemd links the services when they are enabled.
-const WANTS: &str = "etc/systemd/system/multi-user.target.wants";
+pub(crate) const WANTS: &str = "etc/systemd/system/multi-user.target.wants";
 /// Mode of the copies and their directory: the user `qb` runs one.
 const MODE: u32 = 0o755;
 

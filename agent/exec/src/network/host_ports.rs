@@ -19,7 +19,7 @@ const PREFIX: &str = "qb-";
 /// The largest of them in bytes. It holds the pod's annotations, which have at most 256 KiB before they are escaped.
 const FILE_BYTES: u64 = 2 << 20;
 /// A file in the cluster's directory, from when the rules are found missing until they are back.
-const LOST: &str = "host-ports-lost";
+pub(crate) const LOST: &str = "host-ports-lost";
 /// How long the runtime may take from deleting a pod's rules to deleting its file.
 const TEARDOWN: Duration = Duration::from_secs(2);
 

@@ -7,6 +7,7 @@
 //! | `on_host.rs` | in the helper: compares the host with what it should be, and changes it |
 //! | `plan.rs` | decides what links, addresses and routes there should be, and the changes to get there. Pure |
 //! | `kernel.rs` | reads and changes them over netlink |
+//! | `changes.rs` | shows the executor that links, routes or rules may have changed |
 //! | `tables.rs` | reads `iptables-save`, and decides about rules. Pure |
 //! | `options.rs` | applies the cluster's options for the network on the host |
 //! | `wanted.rs` | what those options want of this host |
@@ -20,9 +21,10 @@
 //! | `probe/` | probes of ports between nodes |
 
 pub(crate) mod address;
+pub(crate) mod changes;
 pub(crate) mod cni;
 pub(crate) mod firewall;
-mod host_ports;
+pub(crate) mod host_ports;
 pub(crate) mod kernel;
 mod offload;
 pub(crate) mod on_host;

@@ -192,8 +192,8 @@ pub(crate) fn is_external(host: &Host) -> Result<bool, StepError> {
 
 /// The networks of this host's own pods and of Services. None if they are not known, or an add-on provides the pod
 /// network.
-pub(crate) fn own_pods_and_services(host: &Host) -> Result<Option<(Subnet, Subnet)>, StepError> {
-    let stored = stored(host)?.filter(|members| !members.external);
+pub(crate) fn own_pods_and_services(dir: &Dir) -> Result<Option<(Subnet, Subnet)>, StepError> {
+    let stored = stored_in(dir)?.filter(|members| !members.external);
     Ok(stored.and_then(|members| {
         let networks = members.networks;
         networks.pods_of(members.own.slot).zip(networks.services)

@@ -9,6 +9,7 @@ use tokio::time::timeout;
 use super::saved::{RECREATED, SavedNode};
 use super::{LIMIT, LIST_BYTES, read};
 use crate::host::Host;
+use crate::host::dir::Dir;
 use crate::host::files::rel_path;
 use crate::kubernetes::api::kubectl;
 use crate::kubernetes::client::{ApiError, List, Resource};
@@ -79,27 +80,34 @@ async fn own_node() -> Result<Option<kube::Node>, ApiError> {
     connect_as_kubelet().await?.with_timeout(LIMIT).find(&node).await
 }
 
-/// Restarts the kubelet once after qb has created its Node, and returns whether it did. The CSINode object was deleted
-/// with the old Node, and a kubelet registers its volume drivers there only when it or they start.
+/// The UID of this machine's Node, if qb has created it and the kubelet is to be restarted for it now.
 ///
 /// # Errors
-/// The kubelet cannot be restarted, or the file that records it cannot be used.
-pub(crate) async fn restart_kubelet_for_new_node(host: &Host) -> Result<bool, StepError> {
+/// The file that records the last such restart cannot be read.
+pub(crate) async fn new_node(dir: &Dir) -> Result<Option<String>, StepError> {
     // An API that does not answer has an alert of its own, and this is checked again.
-    let Ok(Ok(Some(node))) = timeout(LIMIT / 2, own_node()).await else { return Ok(false) };
+    let Ok(Ok(Some(node))) = timeout(LIMIT / 2, own_node()).await else { return Ok(None) };
     // A kubelet that starts admits its pods again, for which the Node needs its capacity. One that starts after a detach
     // has deleted its Node would register again, so a cordoned node waits.
     if !node.metadata.annotations.contains_key(RECREATED)
         || node.status.allocatable.is_empty()
         || node.is_cordoned()
     {
-        return Ok(false);
+        return Ok(None);
     }
     let uid = node.metadata.uid;
-    let (at, disk) = (rel_path(RESTARTED_FOR)?, |e: std::io::Error| StepError::disk(RESTARTED_FOR, &e));
-    if host.dir.read(&at, 1_024).map_err(disk)?.is_some_and(|done| done == uid.as_bytes()) {
-        return Ok(false);
-    }
+    let done = dir.read(&rel_path(RESTARTED_FOR)?, 1_024).map_err(|e| StepError::disk(RESTARTED_FOR, &e))?;
+    Ok(done.is_none_or(|done| done != uid.as_bytes()).then_some(uid))
+}
+
+/// Restarts the kubelet once after qb has created its Node, and returns whether it did. The CSINode object was deleted
+/// with the old Node, and a kubelet registers its volume drivers there only when it or they start.
+///
+/// # Errors
+/// The kubelet cannot be restarted, or the file that records it cannot be used.
+pub(crate) async fn restart_kubelet_for_new_node(host: &Host) -> Result<bool, StepError> {
+    let Some(uid) = new_node(&host.dir).await? else { return Ok(false) };
     host.units.restart(HostUnit::Kubelet.name()).await?;
-    host.dir.write(&at, uid.as_bytes(), 0o600).map(|()| true).map_err(disk)
+    let written = host.dir.write(&rel_path(RESTARTED_FOR)?, uid.as_bytes(), 0o600);
+    written.map(|()| true).map_err(|e| StepError::disk(RESTARTED_FOR, &e))
 }

@@ -3,12 +3,15 @@
 //!
 //! ```text
 //!   every 30 s: a helper compares, sets again, and records what it had to repair
+//!   on a healthy worker only after a sign of a change, and every 5 min
 //!   3 repairs within an hour: the site shows it as a problem of this node, with who is probably the cause
 //! ```
 //!
 //! | file | what |
 //! |---|---|
-//! | `mod.rs` | in the executor: when to compare, and what to report |
+//! | `mod.rs` | in the executor: the loop, and what to report |
+//! | `signs.rs` | in the executor: what hints at a change |
+//! | `pace.rs` | when to compare. Pure |
 //! | `on_host.rs` | in the helper: compares and repairs |
 //! | `record.rs` | the recorded repairs, and when they are a problem. Pure |
 //! | `kubelet_certificate.rs` | makes a new one after a machine was off for long |
@@ -21,11 +24,15 @@ mod culprit;
 pub(crate) mod kubelet_certificate;
 pub(crate) mod logs;
 pub(crate) mod on_host;
+mod pace;
 mod record;
+mod signs;
 
+use std::path::Path;
 use std::time::Duration;
 
-use qb_model::board::HOST_SETTINGS;
+use qb_model::alerts::Metric;
+use qb_model::board::{HOST_SETTINGS, Measure};
 use qb_model::ids::Name;
 use qb_model::inspection::ServiceLog;
 
@@ -34,55 +41,78 @@ use crate::host::cluster_dir::cluster_dir;
 use crate::host::jobs::order::{HostJob, Lane, Outcome, Work};
 use crate::host::jobs::runner::Task;
 use crate::host::supervisor::UnitHealth;
-use crate::network::reachability::answers::OtherPod;
+use crate::kubernetes::control_plane::ControlPlane;
+use crate::network::reachability::answers::{Answers, OtherPod};
 use crate::service::exec::Exec;
 use crate::service::exec::control_loop::{Reconciler, Ticker};
 use crate::service::exec::problems::GUARDING;
 use crate::service::progress::StepError;
+use pace::Pace;
+use signs::Signs;
 
-/// How often the host is compared.
-const CHECK_EVERY: Duration = Duration::from_secs(30);
-/// The images are compared when containerd has written this file, and every so many times: that starts another program.
-const IMAGES: (&str, u32) = ("/var/lib/qb/containerd/io.containerd.metadata.v1.bolt/meta.db", 10);
+/// For how long reading the journal, or making the lines of a plan, may make no progress.
+const READ_LIMIT: Duration = Duration::from_secs(30);
 /// How long one repair may take: importing all images of a bundle on a slow disk.
 const TIME_LIMIT: Duration = Duration::from_secs(900);
 
 /// Compares the host for as long as the executor runs.
 pub(crate) async fn run(ticker: Ticker) {
-    let mut last_written = None;
-    for tick in 1_u32.. {
-        let Some(exec) = ticker.next_tick(crate::scaled(CHECK_EVERY)).await else { return };
-        let written = tokio::fs::metadata(IMAGES.0).await.and_then(|file| file.modified()).ok();
-        let images_changed = std::mem::replace(&mut last_written, written) != written;
-        for cluster in exec.clusters().unwrap_or_default() {
-            if exec.is_kubernetes(&cluster)
-                && let Some(_running) = exec.0.lock_if_idle()
-            {
-                _ = exec.reconcile(Guard { cluster, tick, images_changed }).await;
-            }
+    let (mut pace, mut signs) = (Pace::default(), None::<Signs>);
+    let mut compared_images: signs::Stamp = None;
+    let root = Path::new("/");
+    while let Some(exec) = ticker.next_tick(crate::scaled(pace::TICK)).await {
+        // A machine is in one cluster at most.
+        let found =
+            exec.clusters().unwrap_or_default().into_iter().find(|cluster| exec.is_kubernetes(cluster));
+        let Some((dir, cluster)) = found.and_then(|cluster| Some((exec.0.dir_of(&cluster)?, cluster))) else {
+            (pace, signs) = (Pace::default(), None);
+            continue;
+        };
+        pace.tick();
+        // A control plane node pings the pods of all others, which only the helper may do.
+        if ControlPlane::find(&exec.0, &cluster).is_some()
+            || signs.get_or_insert_with(Signs::watch).have_changed(root, &dir)
+            || (pace.asks_cluster() && signs::cluster_needs_helper(dir).await)
+        {
+            pace.doubt();
         }
+        let Some(_running) = pace.is_due().then(|| exec.0.lock_if_idle()).flatten() else { continue };
+        // Comparing the images starts another program.
+        let written = signs::stamp(&root.join(signs::IMAGES));
+        let images = std::mem::replace(&mut compared_images, written) != written || pace.is_full_due();
+        let result = exec.reconcile(Guard { cluster, images }).await;
+        pace.compared(images, result.as_ref().is_ok_and(is_healthy));
     }
+}
+
+/// Whether the helper has found nothing whose end or repetition must be noticed soon.
+fn is_healthy(outcome: &Outcome) -> bool {
+    let Outcome::Guarded { answers, measures } = outcome else { return false };
+    // A certificate always has an age.
+    let is_quiet =
+        |measure: &Measure| measure.value == 0 || Metric::of(measure) == Some(Metric::KubeletCertificate);
+    answers.as_ref().is_none_or(Answers::are_healthy) && measures.iter().all(is_quiet)
 }
 
 /// One comparison. Only root can read the settings themselves, so the helper compares those.
 struct Guard {
     cluster: Name,
-    tick: u32,
-    images_changed: bool,
+    /// Whether it includes the images.
+    images: bool,
 }
 
 impl Reconciler for Guard {
-    type Observed = (u32, bool, Vec<OtherPod>);
+    type Observed = (bool, Vec<OtherPod>);
     type Plan = Work;
     type Outcome = Outcome;
     type Error = StepError;
 
     async fn observe(&mut self, exec: &Exec) -> Result<Self::Observed, StepError> {
-        Ok((self.tick, self.images_changed, exec.asked_pods(&self.cluster)))
+        Ok((self.images, exec.asked_pods(&self.cluster)))
     }
 
-    fn decide((tick, images_changed, others): Self::Observed) -> Work {
-        Work::Guard { images: images_changed || tick % IMAGES.1 == 0, others }
+    fn decide((images, others): Self::Observed) -> Work {
+        Work::Guard { images, others }
     }
 
     async fn act(&mut self, exec: &Exec, work: Work) -> Result<Outcome, StepError> {
@@ -105,7 +135,7 @@ impl Exec {
     pub(crate) async fn service_logs(&self, cluster: &Name) -> Result<Vec<ServiceLog>, StepError> {
         self.0.check_has_cluster(cluster)?;
         let job = HostJob::new(cluster.clone(), Work::Logs);
-        let task = Task { lane: Lane::Bindings, title: "read the journal", job, limit: CHECK_EVERY };
+        let task = Task { lane: Lane::Bindings, title: "read the journal", job, limit: READ_LIMIT };
         match self.0.run_job(task).await? {
             Outcome::Logs(logs) => Ok(logs),
             _ => Err(StepError::damaged("the helper's result")),
@@ -134,7 +164,7 @@ impl Exec {
     ) -> Result<Vec<String>, StepError> {
         self.0.check_has_cluster(cluster)?;
         let job = HostJob::new(cluster.clone(), work);
-        let task = Task { lane: Lane::Bindings, title, job, limit: CHECK_EVERY };
+        let task = Task { lane: Lane::Bindings, title, job, limit: READ_LIMIT };
         match self.0.run_job(task).await? {
             Outcome::Plan(lines) => Ok(lines),
             _ => Err(StepError::damaged("the helper's result")),
@@ -155,5 +185,27 @@ impl Exec {
         };
         let (detail, since) = failed.or_else(often)?;
         Some(UnitHealth { since, ..UnitHealth::unhealthy(HOST_SETTINGS, &detail) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_probe_or_a_finding_keeps_the_helper_running() {
+        let reached = Answers { dns: true, api: true, ..Answers::default() };
+        let usual = vec![Metric::KernelErrors.at(0, ""), Metric::KubeletCertificate.at(40, "")];
+        let blocked = Answers { service: Some(qb_model::board::PathFault::Tcp), ..reached.clone() };
+        for (answers, measures, expected) in [
+            (Some(reached.clone()), usual.clone(), true),
+            (None, usual.clone(), true),
+            (Some(Answers { dns: false, ..reached.clone() }), usual.clone(), false),
+            (Some(blocked), usual, false),
+            (Some(reached), vec![Metric::OptionsStale.at(1, "")], false),
+        ] {
+            let outcome = Outcome::Guarded { answers, measures };
+            assert_eq!(is_healthy(&outcome), expected, "{outcome:?}");
+        }
     }
 }

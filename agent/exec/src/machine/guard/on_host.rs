@@ -80,6 +80,6 @@ pub(crate) fn measure(host: &Host) -> Vec<qb_model::board::Measure> {
         .chain(kubelet_certificate::measure(&host.root))
         .chain(crate::kubernetes::stray_manifests::measure(&host.root))
         .chain(crate::config::options::on_host::measure(host))
-        .chain(crate::nodes::fencing::on_host::measure(host))
+        .chain(crate::nodes::fencing::on_host::measure(host.root.path(), &host.dir))
         .collect()
 }

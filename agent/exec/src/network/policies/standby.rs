@@ -1,7 +1,8 @@
 //! `qb-network.service`: restores the pod network and enforces network policies while the executor does not.
 //!
 //! The executor rewrites a file in memory as a heartbeat. When that stops changing, this service takes over, and it stands
-//! back at the next change. While the executor runs, it reads nothing from the API and changes nothing.
+//! back at the next change. While the executor runs, it reads nothing from the API and changes nothing: it only passes on
+//! how often the firewall has changed, which the executor may not ask the kernel.
 
 use std::convert::Infallible;
 use std::io;
@@ -64,6 +65,7 @@ fn has_beaten(last: Option<SystemTime>) -> bool {
 
 async fn until_silent() -> Option<SystemTime> {
     loop {
+        network::changes::publish_firewall_generation(Path::new("/"));
         let last = heartbeat();
         sleep(HEARTBEAT_EVERY * MISSED).await;
         if !has_beaten(last) {

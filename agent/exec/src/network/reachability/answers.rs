@@ -46,6 +46,11 @@ impl Answers {
         self.dns && self.api && self.silent.is_empty()
     }
 
+    /// Whether everything answered, by every way.
+    pub(crate) fn are_healthy(&self) -> bool {
+        self.are_all() && self.blocked.is_empty() && self.service.is_none()
+    }
+
     /// What two pods of this node learned together. One that reaches something proves that the network does.
     pub(super) fn or(self, other: &Self) -> Self {
         Self {

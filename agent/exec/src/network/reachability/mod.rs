@@ -3,9 +3,11 @@
 //! the same ways are tried by TCP and with full packets, from the pod and from the host.
 //!
 //! ```text
-//!   every 30 s, by the helper of guard/:  network namespace of a pod > DNS, API, other pods > Answers
+//!   each run of the helper of guard/:  network namespace of a pod > DNS, API, other pods > Answers
 //!   Answers of several probes > trouble of the unit "pod network", and the nodes that do not answer
 //! ```
+//! Between those runs, a worker's executor asks the DNS and the API from the host, and starts the helper if one fails.
+//!
 //! Only networks that qb sets up are asked: in others, a policy may refuse what is asked here. In qb's own, pods that a
 //! policy restricts are left out.
 //!

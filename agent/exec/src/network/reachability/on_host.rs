@@ -10,13 +10,16 @@ use std::time::{Duration, Instant};
 
 use qb_model::settings::Subnet;
 use rustix::net::sockopt::{Timeout, set_socket_recv_buffer_size_force, set_socket_timeout};
-use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketType, ipproto, recv, sendto, socket};
+use rustix::net::{
+    AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, ipproto, recv, sendto, socket, socket_with,
+};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use super::answers::{Answers, OtherPod};
 use super::packets::{dns_question, is_dns_answer, ping, who_answers};
 use super::paths::{self, Reach};
 use crate::host::Host;
+use crate::host::dir::Dir;
 use crate::kubernetes::api::KUBELET;
 use crate::lifecycle::cleanup::places::{NETNS, is_pod_netns};
 use crate::network::on_host::own_pods_and_services;
@@ -55,12 +58,11 @@ pub(crate) fn probe(host: &Host, others: &[OtherPod]) -> Result<Option<Answers>,
     if !host.root.path().join(KUBELET).exists() {
         return Ok(None);
     }
-    let Some((own, services)) = own_pods_and_services(host)? else { return Ok(None) };
-    let at = |number: u32| Ipv4Addr::from_bits(services.address.to_bits() + number);
+    let Some((own, services)) = own_pods_and_services(&host.dir)? else { return Ok(None) };
+    let (api, dns) = api_and_dns(services);
     let rules = crate::network::policies::on_host::stored(&host.dir)?;
-    // kubeadm gives these addresses to the two Services.
     let (unrestricted, has_policies) = (rules.unrestricted(), rules != Default::default());
-    let targets = Targets { own, api: at(1), dns: at(10), others, unrestricted, has_policies };
+    let targets = Targets { own, api, dns, others, unrestricted, has_policies };
     let pods = pods(host.root.path());
     // A thread that has entered a namespace does nothing else afterwards.
     let asked = std::thread::scope(|scope| scope.spawn(|| ask_from(&pods, &targets)).join());
@@ -72,6 +74,24 @@ pub(crate) fn probe(host: &Host, others: &[OtherPod]) -> Result<Option<Answers>,
         )),
         Err(_) => Err(StepError::damaged("the result of the pod network probe")),
     }
+}
+
+/// The addresses that kubeadm gives to the two Services.
+fn api_and_dns(services: Subnet) -> (Ipv4Addr, Ipv4Addr) {
+    let at = |number: u32| Ipv4Addr::from_bits(services.address.to_bits() + number);
+    (at(1), at(10))
+}
+
+/// Asks the API and the DNS from the host alone, which needs no privilege. True if they answer, or there is nothing to probe.
+/// It blocks for up to 11 seconds.
+///
+/// # Errors
+/// The files in the cluster's directory `dir` cannot be read.
+pub(crate) fn host_reaches_services(dir: &Dir) -> Result<bool, StepError> {
+    let Some((_, services)) = own_pods_and_services(dir)? else { return Ok(true) };
+    let (api, dns) = api_and_dns(services);
+    let has_policies = crate::network::policies::on_host::stored(dir)? != Default::default();
+    Ok(dns_answers(dns) && api_accepts(api) && (has_policies || paths::to_dns(dns) == Reach::Everything))
 }
 
 /// The network namespaces of pods.
@@ -158,18 +178,27 @@ fn may_ask(targets: &Targets<'_>) -> bool {
 }
 
 fn ask(targets: &Targets<'_>) -> io::Result<Answers> {
-    let api = SocketAddr::from((targets.api, 443));
     let addresses = targets.others.iter().map(|pod| pod.address).collect();
     Ok(Answers {
-        dns: (1..=QUESTIONS).any(|id| ask_dns(targets.dns, id).unwrap_or(false)),
-        api: TcpStream::connect_timeout(&api, LIMIT).is_ok(),
+        dns: dns_answers(targets.dns),
+        api: api_accepts(targets.api),
         silent: silent(targets.others, &answering(addresses, |_| 0)?),
         ..Answers::default()
     })
 }
 
+fn api_accepts(service: Ipv4Addr) -> bool {
+    TcpStream::connect_timeout(&SocketAddr::from((service, 443)), LIMIT).is_ok()
+}
+
+fn dns_answers(server: Ipv4Addr) -> bool {
+    (1..=QUESTIONS).any(|id| ask_dns(server, id).unwrap_or(false))
+}
+
 fn ask_dns(server: Ipv4Addr, id: u16) -> io::Result<bool> {
-    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+    // The executor's unit forbids it to bind a socket.
+    let socket =
+        UdpSocket::from(socket_with(AddressFamily::INET, SocketType::DGRAM, SocketFlags::CLOEXEC, None)?);
     socket.set_read_timeout(Some(LIMIT))?;
     socket.connect((server, 53))?;
     socket.send(&dns_question(id))?;

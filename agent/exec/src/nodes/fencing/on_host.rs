@@ -1,5 +1,7 @@
 //! Installs and removes `qb-fence.service`, and reports its problems.
 
+use std::path::Path;
+
 use qb_drivers::host_step::HostUnit;
 use qb_drivers::kubeadm::own_services::OwnService;
 use qb_drivers::options::FENCING;
@@ -71,11 +73,11 @@ pub(crate) async fn remove(host: &Host) -> Result<(), StepError> {
 }
 
 /// The value for the alert, if the option is on and this node's pods are not fully protected.
-pub(crate) fn measure(host: &Host) -> Option<Measure> {
-    if !is_on(&host.dir).ok()? {
+pub(crate) fn measure(root: &Path, dir: &Dir) -> Option<Measure> {
+    if !is_on(dir).ok()? {
         return None;
     }
-    let file = host.root.path().join(RUNTIME).join(PROBLEM_FILE);
+    let file = root.join(RUNTIME).join(PROBLEM_FILE);
     let written = file.metadata().and_then(|file| file.modified());
     let is_fresh = written.is_ok_and(|at| at.elapsed().unwrap_or_default().as_secs() < STALE_S);
     let problem = std::fs::read_to_string(file).ok().filter(|_| is_fresh);
