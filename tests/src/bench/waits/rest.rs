@@ -13,8 +13,8 @@ use crate::lab::{Host, system};
 
 /// Time between two requests to node_exporter, as Prometheus is usually set up.
 const SCRAPE: Duration = Duration::from_secs(15);
-/// Requests in a round. It spans two runs of the helper that compares the host's settings.
-const SCRAPES: u32 = 4;
+/// Requests in a round. It spans five minutes, and so one run of the helper that compares the host's settings.
+const SCRAPES: u32 = 20;
 /// The first is the peer. `systemd` stands for its own work and for the helpers that it starts, which are all qb's at rest.
 const SERVICES: [&str; 6] = ["node-exporter", "qb-agent", "qb-exec", "qb-balancer", "qb-network", "systemd"];
 
