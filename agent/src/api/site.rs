@@ -228,7 +228,7 @@ impl Site for AgentSite {
         }
         let backup = epochs::backup(&self.with.epochs).await?;
         let stripped =
-            tokio::task::spawn_blocking(move || qb_model::backup::without_history(&backup, known_log)).await;
+            tokio::task::spawn_blocking(move || qb_model::backup::for_reader(&backup, known_log)).await;
         let bytes = stripped.map_err(|_| Problem::internal("Reading the signed state"))?.map_err(|why| {
             Problem::unavailable("Cannot read the signed state", why, "use another door of the site")
         })?;

@@ -135,8 +135,8 @@ async fn attestation(
 async fn signed_state(State(site): Shared, Query(query): Query<BTreeMap<String, String>>) -> Vec<u8> {
     let mut site = site.lock().unwrap();
     let whole = backup::write(&site.attestation(), &site.signed);
-    let sent = backup::without_history(&whole, known_log(&query)).unwrap();
-    site.logs_sent += usize::from(sent == backup::without_history(&whole, None).unwrap());
+    let sent = backup::for_reader(&whole, known_log(&query)).unwrap();
+    site.logs_sent += usize::from(sent == backup::without_history(&whole).unwrap());
     sent
 }
 

@@ -118,11 +118,19 @@ pub fn state_of(bytes: &[u8]) -> Option<&[u8]> {
 }
 
 /// A backup without audit records and anchors. It proves the state to a reader, but nothing can be restored from it.
-/// A trust log that is [`known`](crate::proofs::attest::known_log) is left out too, and only [`read_state_with`] can put it back.
 ///
 /// # Errors
 /// The bytes are not a backup.
-pub fn without_history(bytes: &[u8], known: Option<Digest>) -> Result<Vec<u8>, BackupError> {
+pub fn without_history(bytes: &[u8]) -> Result<Vec<u8>, BackupError> {
+    for_reader(bytes, None)
+}
+
+/// As [`without_history`]. A trust log that is [`known`](crate::proofs::attest::known_log) is left out too, and only
+/// [`read_state_with`] can put it back.
+///
+/// # Errors
+/// The bytes are not a backup.
+pub fn for_reader(bytes: &[u8], known: Option<Digest>) -> Result<Vec<u8>, BackupError> {
     let (mut proof, state) = split(bytes)?;
     let mut state = SiteState::from_own_snapshot(state)?.without_history();
     if proof.leave_out(known) {
