@@ -231,7 +231,8 @@ impl<'a> Healing<'a> {
     }
 
     /// Refuses to replace a worker that has, or may have, the only volume of a claim: moving that takes a person's key.
-    /// Otherwise returns what the cause must add, since the reports of a very large cluster never name its volumes.
+    /// Otherwise returns what the cause must add, since older agents, and very large clusters without a local
+    /// claim, report no losses.
     fn check_volumes(&self, healing: &HealingNode, sick: &NodeRecord) -> Result<&'static str, String> {
         let (name, host) = (&healing.cluster, &sick.host);
         let runs_kubernetes = |cluster: &&Cluster| capabilities(cluster.driver.as_str()).kubernetes;

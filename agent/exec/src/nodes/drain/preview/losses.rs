@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use qb_drivers::kube::{HostPath, MIRROR, Node, Pod};
+use qb_drivers::kube::{HostPath, MIRROR, Node, PersistentVolume, Pod};
 use qb_model::board::{LossEffect, Losses, NodeLoss};
 
 use super::Cluster;
@@ -32,6 +32,9 @@ const SYSTEM: [&str; 17] = [
     "/var/log",
     "/var/run",
 ];
+
+/// By full name of the claim, the only node that reaches its volume.
+pub(crate) type LocalClaims = BTreeMap<String, String>;
 
 /// Kind and full name of what a pod is a replica of. During a rollout, a Deployment has several ReplicaSets.
 fn workload(pod: &Pod) -> String {
@@ -79,25 +82,21 @@ impl Cluster {
         if healthy.len() > all().count() / 2 + 1 { Vec::new() } else { healthy }
     }
 
-    /// By full name of the claim, the only node that reaches its volume.
-    fn local_volumes(&self) -> BTreeMap<String, &str> {
-        let bound = self.volumes.iter().filter(|volume| volume.status.phase == "Bound");
-        let local = bound.filter_map(|volume| {
-            let mut nodes = self.nodes.iter().filter(|node| volume.spec.node_affinity.allows(node));
-            let (only, claim) = (nodes.next()?, &volume.spec.claim_ref);
-            let claim = format!("{}/{}", claim.namespace, claim.name);
-            // A cluster's only node is also the only one that reaches a network share.
-            let is_share = self.nodes.len() == 1
-                && volume.spec.host_path.is_none()
-                && volume.spec.node_affinity.allows(&Node::default());
-            (nodes.next().is_none() && !is_share).then_some((claim, only.metadata.name.as_str()))
-        });
-        local.collect()
+    /// The full name of a volume's claim and the only node that reaches it. None if it is not bound, or several do.
+    pub(crate) fn local_claim(&self, volume: &PersistentVolume) -> Option<(String, String)> {
+        let mut nodes = self.nodes.iter().filter(|node| volume.spec.node_affinity.allows(node));
+        let (only, claim) = (nodes.next()?, &volume.spec.claim_ref);
+        // A cluster's only node is also the only one that reaches a network share.
+        let is_share = self.nodes.len() == 1
+            && volume.spec.host_path.is_none()
+            && volume.spec.node_affinity.allows(&Node::default());
+        (volume.status.phase == "Bound" && nodes.next().is_none() && !is_share)
+            .then(|| (format!("{}/{}", claim.namespace, claim.name), only.metadata.name.clone()))
     }
 
     /// Node, workload and path of each `hostPath` in which a pod can keep data. It may also be behind a claim that is not
     /// among the `local` ones: without a node affinity, the data is wherever the pod runs.
-    fn host_paths(&self, local: &BTreeMap<String, &str>) -> BTreeSet<(&str, String, &str)> {
+    fn host_paths(&self, local: &LocalClaims) -> BTreeSet<(&str, String, &str)> {
         let mut claimed = BTreeMap::new();
         for volume in self.volumes.iter().filter(|volume| volume.status.phase == "Bound") {
             let claim = format!("{}/{}", volume.spec.claim_ref.namespace, volume.spec.claim_ref.name);
@@ -120,10 +119,11 @@ impl Cluster {
         all
     }
 
-    /// Judges the loss of each node on its own. The work grows with nodes times pods, and the result fits a report.
-    pub(crate) fn losses(&self) -> Losses {
+    /// Judges the loss of each node on its own, with the [`local`](Self::local_claim) claims. The work grows with nodes
+    /// times pods, and the result fits a report.
+    pub(crate) fn losses(&self, local: &LocalClaims) -> Losses {
         let mut effects = BTreeMap::<String, Vec<LossEffect>>::new();
-        self.find_effects(|node, kind, about, text| {
+        self.find_effects(local, |node, kind, about, text| {
             let effect = LossEffect { kind: kind.to_owned(), about: about.to_owned(), text: text.to_owned() };
             effects.entry(node.to_owned()).or_default().push(effect);
         });
@@ -137,7 +137,7 @@ impl Cluster {
     }
 
     /// Calls `add` with a node and the fields of a [`LossEffect`], for the most harmful kinds first.
-    fn find_effects(&self, mut add: impl FnMut(&str, &str, &str, &str)) {
+    fn find_effects(&self, local: &LocalClaims, mut add: impl FnMut(&str, &str, &str, &str)) {
         if let [only] = self.nodes.as_slice() {
             add(&only.metadata.name, CONTROL_PLANE, "the cluster", "has no other node");
         } else {
@@ -145,15 +145,14 @@ impl Cluster {
                 add(node, CONTROL_PLANE, "the control plane", "has no majority");
             }
         }
-        let local = self.local_volumes();
-        for (claim, node) in &local {
+        for (claim, node) in local {
             add(node, "local-volume", &format!("pvc {claim}"), "has its volume on no other node");
         }
         // Of a single node only the claims are named, from which health and plans tell what has no backup.
         if self.nodes.len() == 1 {
             return;
         }
-        for (node, workload, path) in self.host_paths(&local) {
+        for (node, workload, path) in self.host_paths(local) {
             add(node, "local-volume", &workload, &format!("loses its data in the hostPath {path}"));
         }
         let mut serving = BTreeMap::<String, BTreeSet<&str>>::new();

@@ -31,6 +31,10 @@ fn budget(expected: u8, desired: u8, healthy: u8) -> Value {
     })
 }
 
+fn losses(cluster: &Cluster) -> Vec<qb_model::board::NodeLoss> {
+    cluster.losses(&cluster.volumes.iter().filter_map(|volume| cluster.local_claim(volume)).collect()).nodes
+}
+
 fn cpu(amount: &str) -> Value {
     json!({"resources": {"requests": {"cpu": amount}}})
 }
@@ -283,7 +287,7 @@ fn effects(nodes: &[Value], pods: &[Value]) -> Vec<String> {
         }
     }
     let mut all = Vec::new();
-    for loss in cluster.losses().nodes {
+    for loss in losses(&cluster) {
         all.extend(loss.effects.iter().map(|one| format!("{} {} {}", loss.node, one.kind, one.about)));
     }
     all
@@ -369,7 +373,7 @@ fn a_loss_takes_down_the_host_paths_in_which_workloads_keep_data() {
             volumes: serde_json::from_value(json!([{"spec": spec, "status": {"phase": "Bound"}}])).unwrap(),
             ..Cluster::default()
         };
-        let all = cluster.losses().nodes.into_iter().flat_map(|loss| loss.effects);
+        let all = losses(&cluster).into_iter().flat_map(|loss| loss.effects);
         let texts =
             Vec::from_iter(all.filter(|effect| effect.kind == "local-volume").map(|effect| effect.text));
         let expected = expected.map(|path| format!("loses its data in the hostPath {path}"));
