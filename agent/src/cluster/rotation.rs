@@ -11,7 +11,7 @@ use qb_model::assignment::NodeResult;
 use qb_model::board::ApplyResult;
 use qb_model::board::remedy::without_retry;
 use qb_model::dsse::Purpose;
-use qb_model::plan::permits::legacy::in_maintenance;
+use qb_model::plan::permits::released::in_maintenance;
 use qb_model::plan::rotation::{Turn, restarts, turn};
 use qb_model::site::permit::{Operation, Phase, Request};
 use qb_model::state::{Cluster, Rotation, RotationProgress, RotationStep, SiteState};

@@ -98,7 +98,7 @@ impl Executor {
 
     /// Whether a separate executor answers, and is of a release without permits.
     pub fn is_before_0_4(&self) -> bool {
-        qb_model::plan::permits::legacy::is_old_release(&self.version())
+        qb_model::plan::permits::released::is_old_release(&self.version())
     }
 
     /// The executor's current status, and all changes of it.

@@ -1,6 +1,6 @@
 //! The report that each node sends to each voter every few seconds, and the voter's answer. Both contain only what
 //! changed since the last one, except in messages from and to release 0.1.0, which always contain everything
-//! (module [`first`]).
+//! (module [`released`]).
 
 use bytes::Bytes;
 use qb_model::alerts::AlertListVersion;
@@ -68,7 +68,7 @@ impl Report {
     /// As [`wire::encode`].
     pub fn write(&self, form: Form, whole: &NodeReport) -> Result<Bytes, WireError> {
         let bytes = match form {
-            Form::First => wire::encode(form, &first::Report { report: whole, clock: &self.clock }),
+            Form::First => wire::encode(form, &released::Report { report: whole, clock: &self.clock }),
             Form::Sized => wire::encode(form, self),
         };
         bytes.map(Bytes::from)
@@ -96,7 +96,7 @@ impl ReportAnswer {
     /// As [`wire::encode`].
     pub fn write(self, question: &[u8]) -> Result<Bytes, WireError> {
         let bytes = match wire::form(question)? {
-            Form::First => wire::answer(question, &first::ReportAnswer::from(self)),
+            Form::First => wire::answer(question, &released::ReportAnswer::from(self)),
             Form::Sized => wire::answer(question, &self),
         };
         bytes.map(Bytes::from)
@@ -108,14 +108,14 @@ impl ReportAnswer {
     /// The bytes are not such a message.
     pub fn read(message: &[u8]) -> Result<Self, WireError> {
         match wire::form(message)? {
-            Form::First => wire::decode::<first::ReportAnswer>(message).map(Self::from),
+            Form::First => wire::decode::<released::ReportAnswer>(message).map(Self::from),
             Form::Sized => wire::decode(message),
         }
     }
 }
 
 /// Both messages as release 0.1.0 encodes them. They never change.
-mod first {
+mod released {
     use super::*;
 
     #[derive(Serialize)]

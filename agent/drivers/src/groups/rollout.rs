@@ -62,7 +62,7 @@ impl Rollout {
     /// Reads the state and the reports.
     pub fn of(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) -> Self {
         let groups = state.groups(&cluster.name);
-        let is_busy = qb_model::plan::permits::legacy::holds_groups(state, cluster, now);
+        let is_busy = qb_model::plan::permits::released::holds_groups(state, cluster, now);
         let mut rollout = Self { is_busy, ..Self::default() };
         for node in state.members(&cluster.name).filter(|node| node.phase.serves()) {
             let effective = Effective::of(groups.iter().map(|(group, _)| *group), &node.labels);

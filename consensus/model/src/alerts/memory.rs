@@ -1,13 +1,14 @@
 //! The alerts that fire or fired lately, kept from one evaluation to the next and from one leader to the next.
 
+mod released;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
 use super::rules::{Problem, Reading};
 use super::{
-    About, Alert, Key, LIST_TEXT_BYTES, MAX_FIRING, MAX_RESOLVED, Metric, RESOLVED_MS, Rule, Severity,
-    Verdict,
+    About, Alert, Key, LIST_TEXT_BYTES, MAX_FIRING, MAX_RESOLVED, RESOLVED_MS, Rule, Severity, Verdict,
 };
 use crate::basics::ids::Millis;
 use crate::basics::words::{abridged, span};
@@ -97,27 +98,6 @@ impl AlertList {
     /// The alerts that fire or are about to.
     pub(super) fn watched(&self) -> impl Iterator<Item = &Key> {
         self.firing.keys().chain(self.pending.keys())
-    }
-
-    /// Leaves out the alerts that agents of release 0.1.0 cannot read.
-    pub fn for_first_release(&mut self) {
-        self.firing.retain(|(rule, _), _| *rule < Rule::BackupLate);
-        self.resolved.retain(|alert| alert.rule < Rule::BackupLate);
-    }
-
-    /// Leaves out the alerts that agents of release 0.2.0 cannot read.
-    pub fn for_second_release(&mut self) {
-        let last = Rule::Measured(Metric::OptionsStale);
-        self.firing.retain(|(rule, _), _| *rule <= last);
-        self.resolved.retain(|alert| alert.rule <= last);
-    }
-
-    /// Leaves out the alerts that agents of release 0.3.0 cannot read.
-    pub fn for_third_release(&mut self) {
-        let is_known =
-            |rule: &Rule| !matches!(rule, Rule::Measured(metric) if *metric > Metric::RegistriesStale);
-        self.firing.retain(|(rule, _), _| is_known(rule));
-        self.resolved.retain(|alert| is_known(&alert.rule));
     }
 
     /// A copy that fits into one answer. Texts are abridged only if hundreds of alerts have long ones.

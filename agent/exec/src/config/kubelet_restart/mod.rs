@@ -1,10 +1,10 @@
 //! A node's turn to restart its services for new settings.
 //!
 //! Before Kubernetes 1.35, a restarted kubelet reports pods as unready until their probes pass again. So a node with such
-//! pods goes alone, and keeps its turn until they are ready (`pods.rs`). A site without permits uses a lock (`legacy.rs`).
+//! pods goes alone, and keeps its turn until they are ready (`pods.rs`). A site without permits uses a lock (`released.rs`).
 
-mod legacy;
 mod pods;
+mod released;
 #[cfg(test)]
 mod tests;
 
@@ -20,8 +20,8 @@ use crate::kubernetes::client::Resource::Nodes;
 use crate::kubernetes::client::{Api, ApiError};
 use crate::kubernetes::watch::kubelet::{connect_as_kubelet, node_name};
 use crate::service::permits::{PermitGuard, Permits};
-pub(crate) use legacy::grant;
 use pods::ProbedPods;
+pub(crate) use released::grant;
 
 /// How long pods are waited for. One that stays unready has a fault of its own, and must not block the other nodes.
 const PODS_LIMIT: Duration = Duration::from_secs(90);
@@ -98,14 +98,14 @@ impl Turn {
 
     async fn take_with(api: &mut Api, node: String, now: Millis) -> Result<Option<Self>, ApiError> {
         // Waiting nodes ask every few seconds, so the cheapest request comes first. `acquire` reports its errors.
-        if legacy::seems_taken(api, &node, now).await.unwrap_or(false) {
+        if released::seems_taken(api, &node, now).await.unwrap_or(false) {
             return Ok(None);
         }
         let pods = affected_pods(api, &node).await?;
         if pods.is_empty() {
             return Ok(Some(Self::default()));
         }
-        match legacy::acquire(api, &node, now).await {
+        match released::acquire(api, &node, now).await {
             Ok(has_lock) => Ok(has_lock.then_some(Self { node, pods, has_lock, _permit: None })),
             // Control plane nodes of 0.2.0 do not grant the right, and a kubelet that never ran has no Lease.
             Err(error) if error.is_forbidden() || error.is_not_found() => {
@@ -152,13 +152,14 @@ impl Turn {
 
     async fn keep_lock(&self) -> std::convert::Infallible {
         loop {
-            sleep(legacy::RENEW_EVERY).await;
+            sleep(released::RENEW_EVERY).await;
             self.update_lock(Some(clock::now())).await;
         }
     }
 
     async fn update_lock(&self, claimed: Option<Millis>) {
-        let update = async { legacy::set_claim(&mut connect_as_kubelet().await?, &self.node, claimed).await };
+        let update =
+            async { released::set_claim(&mut connect_as_kubelet().await?, &self.node, claimed).await };
         if self.has_lock
             && let Err(error) = update.await
         {

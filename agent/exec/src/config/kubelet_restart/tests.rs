@@ -8,8 +8,8 @@ use axum::Json;
 use axum::http::{Method, StatusCode, Uri};
 use serde_json::{Value, json};
 
-use super::legacy::{CLAIM, VALID_MS};
 use super::pods::REPORT_TIME;
+use super::released::{CLAIM, VALID_MS};
 use super::*;
 use crate::kubernetes::client::TIMEOUT;
 use crate::security::tls::client::Connection;
@@ -86,7 +86,7 @@ async fn nodes_that_ask_together_get_the_turn_one_at_a_time() {
         let granted = Vec::from_iter(granted);
         assert_eq!(granted.len(), 1, "{granted:?} of {waiting:?}");
         assert_eq!(server.claimants(), granted);
-        legacy::set_claim(&mut server.connect().await, granted[0], None).await.unwrap();
+        released::set_claim(&mut server.connect().await, granted[0], None).await.unwrap();
         waiting.retain(|node| *node != granted[0]);
     }
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Turns, is_joining, waves};
 use crate::basics::ids::{Digest, NodeId};
 use crate::orders::action::{Maintenance, Task};
-use crate::plan::permits::legacy;
+use crate::plan::permits::released;
 use crate::plan::text;
 use crate::reports::board::MaintenanceStep;
 use crate::site::state::NodeRecord;
@@ -41,7 +41,7 @@ struct Waves<'a> {
     halts_own_wave: bool,
     /// The first machine that is neither done nor skipped.
     first_open: Option<&'a NodeRecord>,
-    /// See [`legacy::begun`].
+    /// See [`released::begun`].
     begun: Vec<(&'a NodeRecord, bool)>,
 }
 
@@ -63,7 +63,7 @@ impl<'a> Earlier<'a> {
         }
         let open = order.nodes.iter().filter(|of| !step(of).is_some_and(MaintenanceStep::is_final));
         let left = Vec::from_iter(open.filter_map(|of| turns.state.node(of)));
-        let holds_all = later.disrupts() && legacy::holds_all(turns.state, order.task, &left);
+        let holds_all = later.disrupts() && released::holds_all(turns.state, order.task, &left);
         Some(Self { order, left: left.iter().map(|one| one.node).collect(), holds_all })
     }
 }
@@ -84,7 +84,7 @@ impl<'a> Waves<'a> {
                 }
             }
         }
-        Self { begun: legacy::begun(turns, round), halts_own_wave: turns.state.uses_permits(), ..all }
+        Self { begun: released::begun(turns, round), halts_own_wave: turns.state.uses_permits(), ..all }
     }
 
     fn check(&self, node: &NodeRecord) -> Result<(), String> {
@@ -150,6 +150,6 @@ impl<'a> Queue<'a> {
             return Err(text::until_joined(cluster));
         }
         self.waves.check(node)?;
-        if order.task.may_restart() { legacy::check_majorities(self.turns, node) } else { Ok(()) }
+        if order.task.may_restart() { released::check_majorities(self.turns, node) } else { Ok(()) }
     }
 }

@@ -1,7 +1,7 @@
 //! Collects what is under way or due: the requests of machines, and the work that the leader orders.
 
 use super::health::{Health, is_entering_etcd};
-use super::{Blocker, legacy};
+use super::{Blocker, released};
 use crate::basics::driver::capabilities;
 use crate::basics::ids::{HostName, Millis, Name, NodeId};
 use crate::basics::limits::AGENT_WELL_MS;
@@ -110,7 +110,7 @@ pub(super) fn collect<'a>(health: &Health<'a>) -> Vec<Claim<'a>> {
         add_etcd_changes(health, cluster, &mut all);
     }
     add_agent_upgrade(health, &mut all);
-    legacy::add_reported(health, &mut all);
+    released::add_reported(health, &mut all);
     for claim in all.iter_mut().filter(|claim| claim.is_holder() && is_overdue(health, claim)) {
         claim.status = Status::Stalled;
     }

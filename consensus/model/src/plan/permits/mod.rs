@@ -9,13 +9,13 @@
 //! | `health.rs`, `cordons.rs` | what has failed, or takes no pods |
 //! | `rules.rs` | whether one more disruption fits |
 //! | `blocker.rs` | why it does not, and what helps |
-//! | `legacy.rs` | how machines take turns without permits |
+//! | `released.rs` | how machines take turns without permits |
 
 mod blocker;
 mod claims;
 mod cordons;
 mod health;
-pub mod legacy;
+pub mod released;
 mod rules;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -167,7 +167,7 @@ fn has_kubernetes(state: &SiteState) -> bool {
 /// Whether all agents and executors have reported that they know permits, and none may roll back.
 pub fn can_enable(state: &SiteState, board: &Board) -> bool {
     let has_old_executor =
-        |id| board.get(id).is_some_and(|heard| legacy::is_old_release(&heard.report.executor));
+        |id| board.get(id).is_some_and(|heard| released::is_old_release(&heard.report.executor));
     !state.agent_upgrade().is_some_and(|upgrade| upgrade.rolling())
         && state.below_level(board, crate::site::permit::LEVEL).is_empty()
         && !state.nodes().keys().any(has_old_executor)

@@ -18,7 +18,7 @@ pub(super) struct Permits {
 }
 
 impl SiteState {
-    /// Whether machines ask for permits. Otherwise they take turns as [released agents](crate::plan::permits::legacy) do.
+    /// Whether machines ask for permits. Otherwise they take turns as [released agents](crate::plan::permits::released) do.
     pub fn uses_permits(&self) -> bool {
         self.permits.are_enabled
     }
