@@ -142,7 +142,7 @@ def tree(crate):
 
 def code(path):
     """A file's code: without comments, and without the tests at its end."""
-    text = re.split(r"\n#\[cfg\(test\)\]\n(?:mod |pub\(crate\) mod tests \{)", path.read_text(encoding="utf-8"))[0]
+    text = re.split(r"\n#\[cfg\(test\)\]\n(?:pub\(crate\) )?mod \w+ \{", path.read_text(encoding="utf-8"))[0]
     return re.sub(r"(?m)^\s*//.*$|\s//.*$", "", text)
 
 

@@ -27,9 +27,6 @@ use crate::limits::{ACME_CHECK, ACME_DEADLINE, ACME_RETRY};
 use crate::relay::Relay;
 use crate::tls::{Certificate, Validity};
 
-/// The file in the state directory with chain and key. It is one file, so that both are replaced at once.
-pub(crate) const FILE: &str = "acme-certificate.pem";
-
 /// Milliseconds until a certificate is renewed: after two thirds of its life.
 fn until_renewal(validity: Validity, now: u64) -> u64 {
     (validity.until - validity.until.saturating_sub(validity.from) / 3).saturating_sub(now)

@@ -120,9 +120,9 @@ pub use software::bundle::{Bundle, TakeError, UnpackError, file_of};
 pub use software::removal;
 pub use software::version::{set_version, version};
 pub use software::versions;
+pub use volumes::VolumeRequest;
 pub use volumes::job::{
-    BackupPlan, Keep, Place, Places, Report as VolumeReport, RestoredClaim, VolumeRequest, VolumeResult,
-    VolumeWork,
+    BackupPlan, Keep, Place, Places, Report as VolumeReport, RestoredClaim, VolumeResult, VolumeWork,
 };
 
 #[cfg(test)]

@@ -25,6 +25,9 @@ pub use file::state_of;
 pub(crate) use file::{read_pem, read_text};
 pub use service::{AcmeConfig, AddressLimits, Quota, QuotaChange, ServiceConfig, Signup};
 
+/// The file in the state directory with the chain and key from ACME. It is one file, so that both are replaced at once.
+const ACME_FILE: &str = "acme-certificate.pem";
+
 /// An org that may register sites.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -230,7 +233,7 @@ impl Config {
         let certificate = flags.tls_certificate.or(file.tls_certificate);
         let tls = match (certificate, flags.tls_key.or(file.tls_key)) {
             (None, None) if file.acme.is_some() => {
-                let both = state.join(crate::acme::FILE);
+                let both = state.join(ACME_FILE);
                 Some(TlsFiles { certificate: both.clone(), key: both })
             }
             _ if file.acme.is_some() => {

@@ -4,18 +4,8 @@ use qb_model::action::VolumeRestore;
 use qb_model::ids::{Digest, HostName, Millis};
 use serde::{Deserialize, Serialize};
 
-use crate::security::access::{CitedIntent, TrustGrounds};
-
-/// The order that a request rests on.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VolumeRequest {
-    /// A `backup.volumes` or a `backup.volumes.restore`.
-    pub intent: CitedIntent,
-    /// Proof of who the administrators are.
-    pub grounds: TrustGrounds,
-    /// The name of the node that has the data.
-    pub host: HostName,
-}
+/// Where restored volumes lie, below `/`. It is not qb's own folder: they stay when the node leaves or qb is removed.
+pub(super) const FOLDER: &str = "var/lib/qb-volumes";
 
 /// What the agent asks for. It cannot be printed, since it may hold a password.
 #[derive(Serialize, Deserialize)]
@@ -155,7 +145,7 @@ pub(crate) struct RestoreJob {
 impl RestoreJob {
     /// The folder of a claim's restored data, below `/`.
     pub(super) fn folder(&self, claim: &RestoredClaim) -> String {
-        format!("{}/{}/{}", super::restore::FOLDER, &self.intent.to_string()[..12], claim.name)
+        format!("{FOLDER}/{}/{}", &self.intent.to_string()[..12], claim.name)
     }
 }
 

@@ -27,13 +27,14 @@ use std::time::Duration;
 
 use qb_drivers::kube::List;
 use qb_model::action::{Action, VolumeRestore};
-use qb_model::ids::{Millis, Name};
+use qb_model::ids::{HostName, Millis, Name};
 use qb_model::limits::DAY_MS;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
-use self::job::{Job, Report, RestoreJob, VolumeRequest, VolumeWork};
+use self::job::{Job, Report, RestoreJob, VolumeWork};
 use crate::host::Host;
 use crate::host::clock;
 use crate::host::dir::Dir;
@@ -41,6 +42,7 @@ use crate::host::files::rel_path;
 use crate::host::jobs::order::{HostJob, Lane, Outcome, Work};
 use crate::host::jobs::runner::Task;
 use crate::kubernetes::api::kubectl;
+use crate::security::access::{CitedIntent, TrustGrounds};
 use crate::service::exec::Exec;
 use crate::service::progress::{StageError, StepError};
 
@@ -79,6 +81,17 @@ fn own_password(dir: &Dir) -> Result<Zeroizing<Vec<u8>>, StepError> {
         Zeroizing::new(Vec::from_iter(digits.map(|digit| b"0123456789abcdef"[usize::from(digit)])));
     dir.write(&at, &password, 0o600).and_then(|()| dir.sync_all()).map_err(|e| StepError::disk(&at, &e))?;
     Ok(password)
+}
+
+/// The order that a request rests on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeRequest {
+    /// A `backup.volumes` or a `backup.volumes.restore`.
+    pub intent: CitedIntent,
+    /// Proof of who the administrators are.
+    pub grounds: TrustGrounds,
+    /// The name of the node that has the data.
+    pub host: HostName,
 }
 
 impl Exec {

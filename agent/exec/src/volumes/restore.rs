@@ -9,7 +9,7 @@ use qb_model::action::VolumeRestore;
 use qb_model::ids::Millis;
 use serde::Deserialize;
 
-use super::job::{Places, Report, RestoreJob};
+use super::job::{FOLDER, Places, Report, RestoreJob};
 use super::restic::{Restic, Snapshot};
 use super::{OTHER_PASSWORD, OWN_PASSWORD, hooks};
 use crate::host::Host;
@@ -17,9 +17,7 @@ use crate::host::dir::Dir;
 use crate::host::files::rel_path;
 use crate::service::progress::StepError;
 
-/// Where restored volumes lie, below `/`. It is not qb's own folder: they stay when the node leaves or qb is removed.
-pub(super) const FOLDER: &str = "var/lib/qb-volumes";
-/// In it, what restic is writing.
+/// In [`FOLDER`], what restic is writing.
 const UNFINISHED: &str = "restoring";
 /// Bytes that must stay free: etcd may be on the same disk.
 const SPARE: u64 = 1 << 30;

@@ -3,6 +3,7 @@
 //! | file | what |
 //! |---|---|
 //! | `mod.rs` | in the executor: who may ask for it, how often, and the permit |
+//! | `job.rs` | what the executor hands to the helper |
 //! | `on_host.rs` | in the helper: the checks, the backup and the change of members |
 //! | `corruption.rs` | in the helper: etcd's alarm `CORRUPT`, and whose data differs |
 //! | `etcdctl.rs` | in the helper: asks etcd's members |
@@ -11,6 +12,7 @@
 mod corruption;
 pub(crate) mod damage;
 mod etcdctl;
+pub(crate) mod job;
 pub(crate) mod on_host;
 #[cfg(test)]
 mod tests;
@@ -25,6 +27,7 @@ use qb_model::statement::SignedBytes;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
+use self::job::{Cause, Job};
 use crate::config::options::stored::{read, write};
 use crate::etcd::backup::TIME_LIMIT;
 use crate::host::dir::Dir;
@@ -58,29 +61,6 @@ pub struct ReplaceRequest {
 
 /// A request whose intents were verified.
 pub(crate) struct VerifiedReplacement(ReplaceRequest);
-
-/// The verified intent behind a replacement.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-enum Cause {
-    Order(Digest),
-    Healing(Digest),
-}
-
-impl Cause {
-    fn intent(self) -> Digest {
-        let (Self::Order(intent) | Self::Healing(intent)) = self;
-        intent
-    }
-}
-
-/// What the helper needs for a replacement.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Job {
-    cause: Cause,
-    own: IpAddr,
-    others: Vec<IpAddr>,
-}
 
 /// A replacement that may have changed something. It is finished even if its intent has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

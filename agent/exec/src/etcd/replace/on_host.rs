@@ -18,7 +18,8 @@ use qb_model::limits::HOUR_MS;
 use tokio::time::{Instant, sleep};
 
 use super::etcdctl::{REMEDY, ask, read_with_quorum};
-use super::{Begun, Cause, Job, Record, corruption};
+use super::job::{Cause, Job};
+use super::{Begun, Record, corruption};
 use crate::config::options::stored::{read, write};
 use crate::etcd::backup::on_host as backup;
 use crate::etcd::restore::{DATA, DATABASE, STORE, is_database_locked};

@@ -360,11 +360,11 @@ pub(crate) enum Work {
     /// Back up or restore volumes.
     Volumes(Box<crate::volumes::job::Job>),
     /// Check whether this node's etcd member can be replaced, and take a backup of another one.
-    PrepareReplacement(crate::etcd::replace::Job),
+    PrepareReplacement(crate::etcd::replace::job::Job),
     /// Check whether the data of this node's etcd member is damaged.
     CheckEtcdData,
     /// Replace this node's etcd member.
-    ReplaceEtcdMember(crate::etcd::replace::Job),
+    ReplaceEtcdMember(crate::etcd::replace::job::Job),
     /// Import the images of an add-on of the catalogue, and release those of its other bundles.
     AddonImages {
         /// Its name.

@@ -5,106 +5,39 @@
 //!
 //! | file | what |
 //! |---|---|
-//! | `mod.rs` | the record, and what it allows |
+//! | `record.rs` | the record |
+//! | `mod.rs` | what it allows |
 //! | `survey.rs` | in the helper: reads what runs on the machine |
 //! | `on_host.rs` | in the helper: the steps |
 //! | `programs.rs` | in the helper: replaces kubelet, kubeadm and kubectl; leads `ctr` to the machine's containerd |
 
 pub(crate) mod on_host;
 pub(crate) mod programs;
+pub(crate) mod record;
 pub(crate) mod survey;
 #[cfg(test)]
 mod tests;
 
 use std::time::Duration;
 
-use qb_drivers::host_step::{HostAction, HostUnit, KubeadmVerb};
-use qb_drivers::kubeadm::CONTAINERD_SOCKET;
+use qb_drivers::host_step::{HostAction, KubeadmVerb};
 use qb_drivers::kubeadm::adoption::Origin;
 use qb_drivers::kubeadm::adoption::found::Machine;
 use qb_model::assignment::{Assignment, Stage};
 use qb_model::basics::driver::capabilities;
 use qb_model::ids::Name;
-use qb_model::settings::Subnet;
-use serde::{Deserialize, Serialize};
 
-use crate::config::options::stored;
+use self::record::has;
+pub(crate) use self::record::{Record, is_adopted, is_only_watched, runtime_socket, runtime_unit};
 use crate::host::cluster_dir::{HOST_RECORD, NETWORK_FILE, cluster_dir, clusters_below};
 use crate::host::dir::Dir;
-use crate::host::files::rel_path;
 use crate::host::jobs::order::{HostJob, Lane, Outcome, Work};
 use crate::host::jobs::runner::Task;
 use crate::service::exec::{Exec, Inner};
 use crate::service::progress::StepError;
 
-const FILE: &str = "adoption.json";
 /// Time limit of a survey. The agent waits a little longer.
 const SURVEY_LIMIT: Duration = Duration::from_secs(20);
-
-/// What is known of an adopted node.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct Record {
-    /// Whether a signed order has allowed upgrades and maintenance.
-    pub(crate) is_managed: bool,
-    /// The socket of the machine's containerd.
-    pub(crate) socket: String,
-    /// The directory of etcd's data; none on a worker.
-    pub(crate) etcd_data: Option<String>,
-    /// The paths of kubelet, kubeadm and kubectl.
-    programs: Vec<String>,
-    /// Whether the control plane's images come from another registry than those of bundles.
-    pub(crate) has_own_registry: bool,
-    /// The free bytes below which the kubelet evicts pods. Backups leave them.
-    pub(crate) evicts_below: u64,
-    /// The cluster's IPv4 network of pods, if kubeadm knows it. Descriptions of backups name it, and the next.
-    pub(crate) pods: Option<Subnet>,
-    /// That of Services.
-    pub(crate) services: Option<Subnet>,
-}
-
-impl Record {
-    /// The record in a cluster's directory; none if qb made the cluster.
-    ///
-    /// # Errors
-    /// The file cannot be read. The node then counts as adopted.
-    pub(crate) fn read(dir: &Dir) -> Result<Option<Self>, StepError> {
-        if !has(dir, FILE) {
-            return Ok(None);
-        }
-        let record = stored::read(dir, FILE)?.and_then(|text| serde_json::from_str(&text).ok());
-        record.map(Some).ok_or_else(|| StepError::damaged(FILE))
-    }
-
-    fn write(&self, dir: &Dir) -> Result<(), StepError> {
-        stored::write(dir, FILE, &serde_json::json!(self).to_string())
-    }
-}
-
-/// True if that cannot be checked.
-fn has(dir: &Dir, file: &str) -> bool {
-    !rel_path(file).is_ok_and(|at| matches!(dir.mode(&at), Ok(None)))
-}
-
-/// Whether the cluster with this directory was adopted.
-pub(crate) fn is_adopted(dir: &Dir) -> bool {
-    has(dir, FILE)
-}
-
-/// Whether the cluster with this directory was adopted, and this node may not be changed.
-pub(crate) fn is_only_watched(dir: &Dir) -> bool {
-    is_adopted(dir) && !matches!(Record::read(dir), Ok(Some(Record { is_managed: true, .. })))
-}
-
-/// The socket of the containerd that runs the pods of the cluster with this directory.
-pub(crate) fn runtime_socket(dir: &Dir) -> Result<String, StepError> {
-    Ok(Record::read(dir)?.map_or_else(|| CONTAINERD_SOCKET.to_owned(), |record| record.socket))
-}
-
-/// The service of the containerd with this socket. A cluster that qb made and released still has qb's.
-pub(crate) fn runtime_unit(socket: &str) -> &'static str {
-    if socket == CONTAINERD_SOCKET { HostUnit::Containerd.name() } else { "containerd.service" }
-}
 
 fn refusal(cluster: &Name) -> StepError {
     StepError::new(

@@ -7,7 +7,8 @@ use qb_drivers::kubeadm::API_SERVER_PORT;
 use qb_drivers::kubeadm::adoption::judge::{self, Obstacle};
 use qb_drivers::kubeadm::adoption::plan::ROLES;
 
-use super::{FILE, Record, programs, survey};
+use super::record::FILE;
+use super::{Record, programs, survey};
 use crate::config::options::stored::write;
 use crate::host::Host;
 use crate::host::cluster_dir::NETWORK_FILE;

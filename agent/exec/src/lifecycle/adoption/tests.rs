@@ -3,8 +3,9 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use qb_drivers::host_step::Adoption;
+use qb_drivers::host_step::{Adoption, HostUnit};
 
+use super::record::FILE;
 use super::*;
 
 fn cluster() -> (tempfile::TempDir, Dir, Name) {

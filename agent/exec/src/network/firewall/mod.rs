@@ -25,6 +25,8 @@ use crate::machine::facts::unprivileged::firewalls;
 use crate::service::progress::StepError;
 use rules::{Rule, Zone};
 
+/// The UDP port on which control plane nodes answer as witnesses for fencing.
+pub(crate) const WITNESS_PORT: u16 = 7445;
 /// The [`Record`], in the cluster's directory.
 const FILE: &str = "firewall.json";
 /// The exit status of firewalld's commands for a zone that does not exist.

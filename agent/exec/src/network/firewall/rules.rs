@@ -11,9 +11,8 @@ use qb_model::preflight::{Port, Proto, port_text};
 use qb_model::settings::{Subnet, VXLAN_PORT};
 use serde::{Deserialize, Serialize};
 
-use super::Consent;
+use super::{Consent, WITNESS_PORT};
 use crate::network::plan::PodMembers;
-use crate::nodes::fencing::witness;
 
 /// The zone of firewalld that accepts and forwards everything.
 const TRUSTED: &str = "trusted";
@@ -107,7 +106,7 @@ pub(super) fn ports(consent: &Consent, overlay_port: u16) -> BTreeSet<String> {
     let role = if consent.is_control_plane { NodeRole::ControlPlane } else { NodeRole::Worker };
     let of_role = Kubeadm.requirements(role).ports.into_iter().map(|port| (port.proto, port.port));
     let addons = consent.addons.iter().filter_map(|name| hosts::of(name));
-    let fencing = (consent.is_control_plane && consent.has_fencing).then_some((Proto::Udp, witness::PORT));
+    let fencing = (consent.is_control_plane && consent.has_fencing).then_some((Proto::Udp, WITNESS_PORT));
     let all = of_role.chain(addons.flat_map(|addon| addon.needs.ports.iter().copied())).chain(fencing);
     let text = |(proto, port): (Proto, u16)| {
         let port = if (proto, port) == (Proto::Udp, VXLAN_PORT) { overlay_port } else { port };

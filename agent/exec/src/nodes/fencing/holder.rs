@@ -15,7 +15,7 @@ use super::guard::Guard;
 use super::record::{FENCE, Record, fenced_by, log_name};
 use super::rules::{LEASE_S, Promise, Witnesses};
 use super::takeover::{delete_pods, pods_of};
-use super::witness::{self, PORT, Question};
+use super::witness::{self, Question};
 use super::{
     LIMIT, PROBLEM_FILE, PROMISE_FILE, ROUND, RUNTIME, TICK, log_change, on_host, pods, random, uptime,
     watchdog,
@@ -25,6 +25,7 @@ use crate::host::dir::Dir;
 use crate::host::files::rel_path;
 use crate::kubernetes::client::{Api, Resource};
 use crate::kubernetes::watch::kubelet::connect_as_kubelet;
+use crate::network::firewall::WITNESS_PORT;
 use crate::nodes::failover::rule::has_opted_out;
 
 /// The balancer's list of API servers.
@@ -194,7 +195,7 @@ impl<'a> Holder<'a> {
         }
         if self.fell_back.is_some_and(|at| now < at + LEASE_S) {
             problem.get_or_insert(format!(
-                "too few control plane nodes answer at {PORT}/udp, so an outage of the API would stop protected pods; open that port"
+                "too few control plane nodes answer at {WITNESS_PORT}/udp, so an outage of the API would stop protected pods; open that port"
             ));
         }
         Ok(problem.filter(|_| is_wanted).unwrap_or_default())

@@ -15,9 +15,8 @@ use tokio::time::timeout;
 use super::record::Record;
 use super::rules::{Silences, Witnesses};
 use super::{random, uptime};
+use crate::network::firewall::WITNESS_PORT;
 
-/// The UDP port of witnesses.
-pub(crate) const PORT: u16 = 7445;
 /// How long answers are awaited.
 const WAIT: Duration = Duration::from_secs(1);
 const DATAGRAM_BYTES: usize = 512;
@@ -71,7 +70,7 @@ pub(super) async fn ask(question: Question, node: &str, key: &str, all: &Witness
     };
     for witness in all {
         // A witness without a route is one that does not answer.
-        _ = socket.send_to(&message(*witness, false).seal(key), (*witness, PORT)).await;
+        _ = socket.send_to(&message(*witness, false).seal(key), (*witness, WITNESS_PORT)).await;
     }
     let (mut agreed, mut buffer) = (Witnesses::new(), [0; DATAGRAM_BYTES]);
     let collect = async {
@@ -123,8 +122,8 @@ impl Witness {
 
 /// Answers until the socket fails.
 pub(super) async fn serve(witness: &Mutex<Witness>) -> Result<std::convert::Infallible> {
-    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, PORT)).await;
-    let socket = socket.with_context(|| format!("cannot listen on {PORT}/udp"))?;
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, WITNESS_PORT)).await;
+    let socket = socket.with_context(|| format!("cannot listen on {WITNESS_PORT}/udp"))?;
     let mut buffer = [0; DATAGRAM_BYTES];
     loop {
         let (length, from) = socket.recv_from(&mut buffer).await?;

@@ -7,7 +7,9 @@
 //! |---|---|
 //! | `mod.rs` | reads the Deployments, and carries out one step for each |
 //! | `rule.rs` | decides that step. Pure |
+//! | `own_budget.rs` | tells the budgets that qb made from those of people |
 
+pub(crate) mod own_budget;
 mod rule;
 #[cfg(test)]
 mod tests;
@@ -28,8 +30,8 @@ use crate::kubernetes::api::minor;
 use crate::kubernetes::client::{Api, ApiError, Refusal, Resource};
 use crate::kubernetes::control_plane::{ControlPlane, running_version};
 use crate::service::exec::Exec;
-pub(crate) use rule::is_own;
-use rule::{Deployment, LABEL, Memory, Seen, Step};
+use own_budget::LABEL;
+use rule::{Deployment, Memory, Seen, Step};
 
 /// Objects in a page of a list.
 const PAGE: usize = 50;

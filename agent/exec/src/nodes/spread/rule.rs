@@ -6,11 +6,10 @@ use std::time::{Duration, Instant};
 use qb_drivers::kube::{Budget, Node, ObjectMeta, Pod, Selector};
 use serde_json::{Value, json};
 
+use super::own_budget::{LABEL, is_own};
 use crate::kubernetes::client::parts;
 use crate::nodes::drain::preview::Cluster;
 
-/// The label of qb's budgets. With the value `off` on a Namespace, it turns all of this off there.
-pub(super) const LABEL: &str = "qb.io/spread";
 /// How long pods and nodes must stay as they are before each try to move a pod. The first is one round. The scheduler
 /// may put the replacement on the same node, by rules that qb does not know, so the tries are limited.
 const PAUSES: [Duration; 3] = [Duration::from_secs(8), Duration::from_secs(60), Duration::from_secs(600)];
@@ -22,13 +21,6 @@ const UNREADY: Duration = Duration::from_secs(90);
 parts! {
     Deployment { metadata: ObjectMeta, spec: DeploymentSpec, }
     DeploymentSpec { replicas: usize, selector: Selector, }
-}
-
-/// Whether qb created this budget and nobody has changed it. Somebody's copy has the label, too, but another name.
-pub(crate) fn is_own(budget: &Budget) -> bool {
-    let ObjectMeta { name, labels, generation, owner_references, .. } = &budget.metadata;
-    let is_of = |deployment: &str| owner_references.iter().all(|owner| owner.name == deployment);
-    labels.contains_key(LABEL) && *generation <= 1 && name.strip_prefix("qb-").is_some_and(is_of)
 }
 
 impl Deployment {

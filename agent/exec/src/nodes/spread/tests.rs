@@ -5,6 +5,7 @@ use std::time::Duration;
 use qb_drivers::kube::{Budget, Condition, Taint};
 use serde_json::from_value;
 
+use super::own_budget::is_own;
 use super::*;
 
 type Change = fn(&mut Seen);

@@ -14,12 +14,14 @@ use x509_parser::extensions::ParsedExtension;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 use zeroize::Zeroizing;
 
-use super::AGAIN;
 use crate::kubernetes::authority::Authority;
 use crate::lifecycle::join::kube::serial;
 use crate::security::certificates::serving;
 use crate::security::tls::pki::{self, PkiError};
 use crate::service::progress::StepError;
+
+/// The remedy for a step of a rotation that has failed.
+pub(super) const AGAIN: &str = "it is tried again";
 
 /// How far back a certificate's validity begins, since clocks differ, and for how long it is valid, as with kubeadm.
 const VALID_MS: (u64, u64) = (5 * 60_000, 365 * DAY_MS);

@@ -10,7 +10,7 @@ use qb_model::ids::Digest;
 use serde::{Deserialize, Serialize};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
-use super::{AGAIN, certificates};
+use super::certificates::{self, AGAIN};
 use crate::config::options::stored::required;
 use crate::host::Host;
 use crate::host::dir::Dir;

@@ -47,14 +47,15 @@ use crate::security::access::{AccessError, CitedIntent, TrustGrounds};
 use crate::security::seal::{self, SealContext, SealedSecret};
 use crate::service::exec::Exec;
 use crate::service::progress::{StageError, StepError};
+use certificates::AGAIN;
 use keys::Keys;
 use record::Record;
+pub use record::RotationTurn;
 
 /// The purpose of the new keys, in the context that they are sealed with.
 const PURPOSE: &str = "rotation";
 /// For how long a step may make no progress. Its own waits end sooner.
 const JOB_LIMIT: Duration = Duration::from_secs(900);
-const AGAIN: &str = "it is tried again";
 
 /// Names a rotation. Everything in it is verified.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,17 +64,6 @@ pub struct RotationOrder {
     pub grounds: TrustGrounds,
     /// The intent that began it.
     pub intent: CitedIntent,
-}
-
-/// The step that is due on this node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RotationTurn {
-    /// The step.
-    pub step: RotationStep,
-    /// The certificate of the cluster's new authority (PEM); empty if this node is to make the keys.
-    pub authority: Vec<u8>,
-    /// The new keys from another node, once the executor has said that it lacks them.
-    pub keys: Option<SealedSecret>,
 }
 
 /// A member that is to get the new keys. A control plane node is verified, its role as far as its intent names it.

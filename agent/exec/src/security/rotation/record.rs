@@ -9,17 +9,28 @@ use qb_model::state::RotationStep;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use super::RotationTurn;
 use super::keys::Keys;
 use crate::config::options::stored::{read, write};
 use crate::host::dir::Dir;
 use crate::host::files::rel_path;
+use crate::security::seal::SealedSecret;
 use crate::service::progress::StepError;
 
 /// The record. It stays after the rotation, so that the order is not carried out again.
 pub(super) const FILE: &str = "rotation.json";
 /// The new keys, until the old ones are no longer trusted.
 const KEYS: &str = "rotation-keys.json";
+
+/// The step that is due on this node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RotationTurn {
+    /// The step.
+    pub step: RotationStep,
+    /// The certificate of the cluster's new authority (PEM); empty if this node is to make the keys.
+    pub authority: Vec<u8>,
+    /// The new keys from another node, once the executor has said that it lacks them.
+    pub keys: Option<SealedSecret>,
+}
 
 /// This node's part in its last rotation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

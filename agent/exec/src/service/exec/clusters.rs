@@ -60,7 +60,7 @@ impl Exec {
             && let Some(systemd) = self.0.supervisor.systemd()
         {
             let mut units = vec![
-                crate::lifecycle::adoption::runtime_unit(&self.runtime_socket(cluster)),
+                crate::lifecycle::adoption::record::runtime_unit(&self.runtime_socket(cluster)),
                 HostUnit::Kubelet.name(),
             ];
             // A node that an older release attached gets these a little later.
@@ -104,7 +104,7 @@ impl Exec {
     pub(crate) fn runtime_socket(&self, cluster: &Name) -> String {
         self.0
             .dir_of(cluster)
-            .and_then(|dir| crate::lifecycle::adoption::runtime_socket(&dir).ok())
+            .and_then(|dir| crate::lifecycle::adoption::record::runtime_socket(&dir).ok())
             .unwrap_or_default()
     }
 

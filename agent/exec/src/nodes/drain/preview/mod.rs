@@ -89,7 +89,7 @@ impl Cluster {
         let budgets = api.discover(Resource::PodDisruptionBudgets).await?;
         api.for_each(budgets, PAGE, |budget| cluster.budgets.push(budget)).await?;
         // These are removed when they would hold a drain.
-        cluster.budgets.retain(|budget| !crate::nodes::spread::is_own(budget));
+        cluster.budgets.retain(|budget| !crate::nodes::spread::own_budget::is_own(budget));
         Ok(cluster)
     }
 }
