@@ -129,7 +129,7 @@ fn no_local_volume_is_left_behind_without_a_word() {
     let losses = |kind: &str, node: &str, more_have_claims| {
         let effect = LossEffect { kind: kind.into(), about: "pvc shop/data".into(), text: String::new() };
         let nodes = vec![NodeLoss { node: node.into(), effects: vec![effect], more: 0 }];
-        Some(Losses { nodes, more: 1, more_have_claims })
+        Some(Losses { nodes, more: 1, more_have_claims, is_partial: false })
     };
     let (own, other) = ("host-103.plant", "host-104.plant");
     for (losses, seconds, expected) in [

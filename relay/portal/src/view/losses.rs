@@ -11,6 +11,9 @@ pub struct LossesView {
     pub nodes: Vec<NodeLossView>,
     /// Number of further such nodes.
     pub more: u32,
+    /// Whether the cluster is so large that little more than its local claims was checked.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub partial: bool,
 }
 
 /// What the loss of one node would take down.
@@ -48,6 +51,6 @@ impl LossesView {
             effects: one.effects.iter().map(effect).collect(),
             more: one.more,
         };
-        Self { nodes: losses.nodes.iter().map(node).collect(), more: losses.more }
+        Self { nodes: losses.nodes.iter().map(node).collect(), more: losses.more, partial: losses.is_partial }
     }
 }

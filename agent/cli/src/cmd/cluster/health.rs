@@ -263,6 +263,9 @@ fn loss_lines(losses: &LossesView) -> String {
             plural(losses.more as usize, "other machine")
         ));
     }
+    if losses.partial {
+        out.push_str("This list is incomplete: in a cluster of this size, qb checks only local claims.\n");
+    }
     out
 }
 

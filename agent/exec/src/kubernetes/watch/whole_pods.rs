@@ -75,11 +75,12 @@ async fn read_losses(
         }
     })
     .await?;
+    let is_partial = !has_pods || cluster.volumes.len() > MOST_JUDGED;
     // An empty list would say that the cluster survives the loss of any node.
-    if local.is_empty() && (!has_pods || cluster.volumes.len() > MOST_JUDGED) {
+    if local.is_empty() && is_partial {
         return Ok(None);
     }
-    let losses = tokio::task::spawn_blocking(move || cluster.losses(&local)).await;
+    let losses = tokio::task::spawn_blocking(move || Losses { is_partial, ..cluster.losses(&local) }).await;
     losses.map(Some).map_err(|error| ApiError::Other(error.to_string()))
 }
 
@@ -128,6 +129,7 @@ mod tests {
             assert_eq!(before.losses, None);
             volumes.lock().unwrap().push(volume("db", &["b"]));
             let losses = read(&mut api, Some(before), nodes("Unknown"), pods).await.unwrap().losses.unwrap();
+            assert!(losses.is_partial);
             assert_eq!([losses.claims_on("a"), losses.claims_on("b")], [Some(vec![]), Some(vec!["shop/db"])]);
         }
     }

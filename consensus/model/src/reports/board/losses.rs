@@ -17,6 +17,9 @@ pub struct Losses {
     /// Whether one of those has the only volume of a claim.
     #[serde(default)]
     pub more_have_claims: bool,
+    /// Whether the cluster is so large that little more than its local claims was checked.
+    #[serde(default)]
+    pub is_partial: bool,
 }
 
 /// What the loss of one node would take down.

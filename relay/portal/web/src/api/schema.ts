@@ -1439,6 +1439,8 @@ export interface components {
             more: number;
             /** @description These nodes, the most harmful first; empty if there is none. */
             nodes: components["schemas"]["NodeLossView"][];
+            /** @description Whether the cluster is so large that little more than its local claims was checked. */
+            partial?: boolean;
         };
         /** @description When nodes may be drained, rebooted or updated. */
         MaintenancePolicyView: {

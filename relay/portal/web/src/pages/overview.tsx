@@ -48,7 +48,7 @@ export function Overview({ c }: { c: ClusterView }) {
           </ul>
         </Card>
         {k?.losses && survives !== null ? (
-          <Card title="If a machine is lost" note={k.losses.more > 0 ? `Something also depends on ${plural(k.losses.more, 'other machine')}.` : null}>
+          <Card title="If a machine is lost" note={k.losses.partial ? 'This list is incomplete: in a cluster of this size, qb checks only local claims.' : k.losses.more > 0 ? `Something also depends on ${plural(k.losses.more, 'other machine')}.` : null}>
             <Rows
               heads={['Machine', 'Effect']}
               none="The cluster survives the loss of any one machine."
