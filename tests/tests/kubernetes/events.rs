@@ -146,6 +146,20 @@ fn leave_with_a_busy_volume(hosts: &[Host]) -> Result<()> {
     Ok(())
 }
 
+/// On a worker at rest the helper stops running, and the kernel's count of changes to the firewall reaches the executor.
+fn rests_and_watches(worker: &Host) -> Result<()> {
+    let three_rounds = 90 / std::env::var("QB_TIME_SCALE").map_or(Ok(1), |scale| scale.parse::<u32>())?;
+    let runs = "journalctl -q -u qb-host-peers";
+    let rests = format!(r#"{runs} | grep -q . && test -z "$({runs} --since -{three_rounds}s)""#);
+    super::shell::until(worker, "the helper rests", &rests)?;
+    worker.shell("cp /run/qb/network/firewall /run/before; nft add table theirs; nft delete table theirs")?;
+    super::shell::until(
+        worker,
+        "the count rises",
+        "test $(cat /run/qb/network/firewall) -gt $(cat /run/before)",
+    )
+}
+
 fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
     hosts.iter().zip(BEFORE).try_for_each(|(host, script)| host.shell(script).map(drop))?;
     up::with_pool(lab, hosts, &qb_tests::fleet::Packages::find()?)?;
@@ -154,6 +168,7 @@ fn story(lab: &Lab, hosts: &[Host]) -> Result<()> {
     let pods = super::policies::Pods::start(&hosts[0])?;
     pods.obey_policies()?;
     super::shell::run(&hosts[0], "a pod has a host port", HOST_PORT)?;
+    rests_and_watches(&hosts[1])?;
     let begun = Instant::now();
     for host in hosts {
         host.write_file("/root/ended.pem", certificate(host, 0)?.as_bytes(), 0o600)?;

@@ -24,8 +24,9 @@ const NEW_GENERATION: u16 = 0x0a0f;
 const GENERATION_ID: u16 = 1;
 /// The flag `NLM_F_REQUEST`.
 const REQUEST: u16 = 1;
-/// The groups `RTMGRP_LINK`, `RTMGRP_NEIGH`, `RTMGRP_IPV4_IFADDR` and `RTMGRP_IPV4_ROUTE`.
-const GROUPS: u32 = 0x01 | 0x04 | 0x10 | 0x40;
+/// The groups `RTMGRP_LINK`, `RTMGRP_NEIGH`, `RTMGRP_IPV4_IFADDR` and `RTMGRP_IPV4_ROUTE`, and the bit of
+/// `RTNLGRP_IPV4_NETCONF`, which has each link's `forwarding` and `rp_filter`.
+const GROUPS: u32 = 0x01 | 0x04 | 0x10 | 0x40 | (1 << 23);
 /// The messages `RTM_NEWNEIGH`, `RTM_DELNEIGH` and `RTM_GETNEIGH`.
 const NEIGHBOURS: [u16; 3] = [28, 29, 30];
 /// Bytes that are read of a message. The kernel drops the rest.
@@ -74,7 +75,11 @@ pub(super) fn publish_firewall_generation(root: &Path) {
     let file = root.join(GENERATION);
     // Asking would load the module of nftables on a host that does not use it.
     let written = match uses_nftables(root) {
-        true => ask_generation().and_then(|generation| std::fs::write(&file, generation.to_string())),
+        // A reader may find the file empty while it is written, and takes that for a change.
+        true => ask_generation().and_then(|now| match firewall_generation(root) == Some(now) {
+            true => Ok(()),
+            false => std::fs::write(&file, now.to_string()),
+        }),
         false => Err(io::Error::other("iptables does not use nftables")),
     };
     if let Err(error) = written {
