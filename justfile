@@ -408,13 +408,17 @@ test-lifecycle: (test-kubernetes "lifecycle::" "1" "")
 [group('test real Kubernetes, as root')]
 test-up: (test-kubernetes "one_command" "1" "")
 
+# The tutorial from its first line to its last, and the commands of the other guides
+[group('test real Kubernetes, as root')]
+test-guides: (test-kubernetes "guides::" "1" "")
+
 # Clusters behind a relay, from install to upgrade and leave, and under kills
 [group('test real Kubernetes, as root')]
 test-life: (test-kubernetes "lives_on_real_hosts in_spite_of_kills with_three_members")
 
 # Small clusters: the install line, a slow machine, the demo, failover, and every test that no other recipe selects
 [group('test real Kubernetes, as root')]
-test-nodes: (test-kubernetes "--skip lifecycle:: --skip one_command --skip lives_on_real_hosts --skip in_spite_of_kills --skip with_three_members --skip with_a_worker --skip all_events --skip a_fix_needs --skip is_administered --skip a_drain_evicts --skip add_ons --skip are_reported --skip printed_remedies --skip comes_back --skip conformance --skip from_etcd_3_5 --skip locked_out --skip ordinary_days --skip harm:: --skip power:: --skip moves:: --skip fencing:: --skip outlasts --skip in_waves --skip from_a_template --skip portal:: --skip four_ways --skip sso:: --skip company:: --skip hosts::like_")
+test-nodes: (test-kubernetes "--skip lifecycle:: --skip guides:: --skip one_command --skip lives_on_real_hosts --skip in_spite_of_kills --skip with_three_members --skip with_a_worker --skip all_events --skip a_fix_needs --skip is_administered --skip a_drain_evicts --skip add_ons --skip are_reported --skip printed_remedies --skip comes_back --skip conformance --skip from_etcd_3_5 --skip locked_out --skip ordinary_days --skip harm:: --skip power:: --skip moves:: --skip fencing:: --skip outlasts --skip in_waves --skip from_a_template --skip portal:: --skip four_ways --skip sso:: --skip company:: --skip hosts::like_")
 
 # Blocked drains, deleted Nodes, edits by hand, add-ons that change hosts, and an upgrade. QB_STAGES chooses some
 [group('test real Kubernetes, as root')]

@@ -23,6 +23,7 @@ mod exports;
 mod failover;
 mod faults;
 mod fencing;
+mod guides;
 mod harm;
 mod health;
 mod hosts;
