@@ -100,9 +100,8 @@ fn bring_up(site: &mut Site, binaries: &Binaries, options: Options) -> Result<Re
     screen::running(site, &relay, DIR)?;
     if options.populated {
         populate::run(site)?;
-    } else {
-        screen::next(site, &relay, DIR)?;
     }
+    screen::next(site, &relay, DIR)?;
     Ok(relay)
 }
 
