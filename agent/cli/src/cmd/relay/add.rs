@@ -11,7 +11,7 @@ use crate::proof::audit;
 use super::RelayCommand;
 use super::connect::{compare, connect_unverified, fetch_key};
 use super::doors::remember;
-use super::register::register_site;
+use super::register::{await_link, register_site};
 
 pub(super) async fn add(
     ctx: &Ctx,
@@ -42,8 +42,9 @@ pub(super) async fn add(
         }
     }
     remember(&session, url, key)?;
-    match org {
-        Some(org) => register_site(&mut session, &client, url, key, org).await,
-        None => Ok(()),
+    if let Some(org) = org {
+        register_site(&mut session, &client, url, key, org).await?;
+        await_link(&session, key).await;
     }
+    Ok(())
 }

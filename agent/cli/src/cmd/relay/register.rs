@@ -10,7 +10,7 @@ use qb_model::intent::Intent;
 use qb_model::trust::{TrustEntry, TrustState};
 use qb_model::words::fingerprint;
 use qb_model::{Name, PublicKey};
-use qb_portal::view::Head;
+use qb_portal::view::{Head, SiteView};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -32,6 +32,8 @@ use super::doors::{add_door, remember};
 const REGISTER: &str = "/v1/register";
 /// How long to wait until the log shows an accepted intent.
 const LOG_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long to wait until a node has connected to the relay.
+const LINK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The request that registers a site at a relay.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,7 +58,9 @@ pub(super) async fn register(ctx: &Ctx, url: &RelayUrl, org: &Name) -> Result<()
             let trust = audit::trust_state(&session).await?;
             check_trusted(&trust, url, &key, session.site.name.as_str())?;
             remember(&session, url, key)?;
-            register_site(&mut session, &client, url, key, org).await
+            register_site(&mut session, &client, url, key, org).await?;
+            await_link(&session, key).await;
+            Ok(())
         }
         // Before the site is founded, all its machines may be reachable through the relay only.
         Err(error) if error.exit == Exit::Unreachable && is_unknown(ctx, &current.name)? => {
@@ -140,6 +144,27 @@ pub(in crate::cmd) async fn register_site(
         }
     }
     print_result(session, url, org)
+}
+
+/// Waits until a node of a registered site is connected to the relay, so that the next command can go through it.
+pub(super) async fn await_link(session: &Session<'_>, key: PublicKey) {
+    let (globals, started) = (&session.ctx.globals, tokio::time::Instant::now());
+    if globals.plan.is_some() || globals.no_wait {
+        return;
+    }
+    let lacks_link =
+        |site: SiteView| site.relays.iter().any(|relay| relay.key == key && relay.links.is_empty());
+    // The registration has succeeded, whether or not the door still answers.
+    while session.api.site().await.is_ok_and(lacks_link) {
+        if started.elapsed() >= LINK_TIMEOUT {
+            session
+                .ctx
+                .out
+                .hint("No node has connected to the relay yet. `qb site status` shows when one has.");
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
 }
 
 /// Finds the signed registration for an organisation in the trust log.
