@@ -149,8 +149,8 @@ fn leave_with_a_busy_volume(hosts: &[Host]) -> Result<()> {
 /// On a worker at rest the helper stops running, and the kernel's count of changes to the firewall reaches the executor.
 fn rests_and_watches(worker: &Host) -> Result<()> {
     let three_rounds = 90 / std::env::var("QB_TIME_SCALE").map_or(Ok(1), |scale| scale.parse::<u32>())?;
-    let runs = "journalctl -q -u qb-host-peers";
-    let rests = format!(r#"{runs} | grep -q . && test -z "$({runs} --since -{three_rounds}s)""#);
+    let rests =
+        format!("test $(($(date +%s) - $(stat -c %Y /run/qb/exec/host/peers.result))) -gt {three_rounds}");
     super::shell::until(worker, "the helper rests", &rests)?;
     worker.shell("cp /run/qb/network/firewall /run/before; nft add table theirs; nft delete table theirs")?;
     super::shell::until(
