@@ -90,7 +90,7 @@ FAULTS = {
     "any-record-body": ("model", "state::verified::an_altered_record_is_refused", 0),
     "names-from-door": ("cli", "lies::a_lying_door_chooses_no_node", 0),
     "bundles-from-door": ("cli", "lies::a_lying_door_chooses_no_node", 0),
-    "cluster-from-door": ("cli", "lies::a_lying_door_does_not_choose_the_upgrade", 0),
+    "cluster-from-door": ("cli", "lies::a_lying_door_does_not_choose_what_an_export_says", 0),
     "lost-update": ("model", "state::fields::concurrent_changes_of_different_fields", 0),
     # After a theft
     "held-fails-open": ("model", "state::held_settings::held_options_fail_closed", 0),

@@ -69,6 +69,15 @@ fn a_lying_door_does_not_choose_the_upgrade_that_is_halted() {
 }
 
 #[test]
+fn a_lying_door_does_not_choose_what_an_export_says_of_a_cluster() {
+    let lab = with_cluster();
+    let honest = lab.qb(&["site", "export"]);
+    assert!(honest.code == 0 && honest.out.contains("1.0.0"), "{honest:?}");
+    lab.site.lock().clusters[0].version = "1.0.1".parse().unwrap();
+    assert_eq!(lab.qb(&["site", "export"]).out, honest.out);
+}
+
+#[test]
 fn a_lying_door_does_not_choose_the_backup_that_is_restored() {
     let lab = with_cluster();
     let mut state = lab.site.lock();
