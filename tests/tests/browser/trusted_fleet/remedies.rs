@@ -180,11 +180,8 @@ fn lose_an_entry(f: &mut Fixture, relay: &mut Relay, page: &str) -> Result<()> {
     start_rollout(f, "fleet-option")?;
     await_state(f, "done")?;
     be_refused(f, relay, page)?;
-    // Only the relay had the waves of the page's rollout.
+    // Only the relay had the waves of the page's rollout, but no site needs them any more.
     let repair = shown(f, "fleet repair")?;
-    let said = f.site.qb.run(&Vec::from_iter(repair.split(' ').skip(1)))?.ended(1)?.stderr;
-    ensure!(said.contains("6 by mira") && said.contains("qb fleet order withdraw"), "{said}");
-    f.site.qb.ok(&["fleet", "order", "withdraw", "6", "-y"])?;
     run(f, &[], &repair)?;
 
     be_refused(f, relay, page)?;

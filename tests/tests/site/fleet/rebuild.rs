@@ -107,6 +107,22 @@ fn one_command_of_a_later_owner_rebuilds_a_lost_database() {
 }
 
 #[test]
+fn a_repair_names_an_order_whose_waves_a_site_still_needs_until_it_is_withdrawn() {
+    Fleet::test(250, |fleet| {
+        fleet.join("lyon", 1, &[])?;
+        fleet.go_afar()?;
+        fleet.site("lyon")?.kill();
+        fleet.remote("qb heal pause --all-sites --waves 1,rest --soak 1s -y --no-wait; afar fleet audit -o name >entries")?;
+        fleet.lose_database()?;
+        fleet.remote(
+            r#"fails 1 "$(tail -1 entries) by mira" afar fleet repair --no-wait; grep 'qb fleet order withdraw' said
+            afar fleet order withdraw "$(tail -1 entries)" -y --no-wait
+            afar fleet repair --no-wait"#,
+        )
+    });
+}
+
+#[test]
 fn a_fleet_moves_while_a_site_is_offline() {
     Fleet::test(246, |fleet| {
         fleet.join("lyon", 1, &[])?;
