@@ -163,7 +163,7 @@ impl<'a> Picture<'a> {
     }
 
     fn report(&self, groups: Vec<Group<'a>>, aim: &Aim<'_>, out: &mut Findings) {
-        let all = self.hosts.len() - 1;
+        let all = self.hosts.len().saturating_sub(1);
         for group in groups {
             let (from, to) = (&group.from, &group.to);
             let (sender, receiver) = (self.name(from[0]), self.name(to[0]));

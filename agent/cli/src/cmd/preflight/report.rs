@@ -58,6 +58,11 @@ pub(super) fn show(ctx: &Ctx, view: &PreflightView) -> Result<Exit, CliError> {
         }
     }
     ctx.out.hint(&summary(view));
+    if view.hosts == 0 {
+        ctx.out.hint(
+            "Nothing was checked. Without a name, only the pool is; for a cluster: qb preflight CLUSTER",
+        );
+    }
     let blocks = view.findings.iter().any(|f| f.severity == Severity::Error);
     Ok(if blocks { Exit::Findings } else { Exit::Done })
 }
