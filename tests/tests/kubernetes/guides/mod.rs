@@ -27,11 +27,14 @@ const CLEAN_UP: &str = "sudo qb cluster detach";
 const BRIEFLY_S: u64 = 3;
 
 /// A fleet, and the files and keys that the guides name without making them.
-const PREPARE: &str = r#"mkdir -p /root/files/rules /root/files/shops /mnt/nas/qb; cd /root/files
-    echo 'a long passphrase for tests' >/root/passphrase
-    qb key new acme --no-passphrase; qb key new other --no-passphrase
-    qb fleet create acme --relay $RELAY --relay-key=$RELAY_KEY --org acme --admin mira --key acme -y
+const PREPARE: &str = r#"mkdir -p /root/files/rules /mnt/nas/qb /mnt/safe; cd /root/files
+    echo 'a long passphrase for tests' >/root/passphrase; chmod 600 /root/passphrase
+    qb key new other --no-passphrase; qb key new third --no-passphrase
+    qb fleet create acme --relay $RELAY --relay-key=$RELAY_KEY --org acme --admin mira --key h1 -y
     qb fleet join h1 --label region=south -y
+    qb node shell-policy --allow owners -y
+    qb site enroll -o site.enroll.json; cp site.enroll.json lyon.enroll.json
+    qb bundle export "$(qb bundle list -o name | head -1)" -o /root/k.qbb; ln -s /root/k.qbb kubernetes.qbb; ln -s /root/k.qbb k8s.qbb
     echo '{apiVersion: v1, kind: ConfigMap, metadata: {name: a, namespace: default}}' | tee policies.yaml >rules/a.yaml
     sed 's/name: a,/name: b,/' policies.yaml >extra.yaml
     echo secret | tee token.txt >proxy.txt; printf 'ops\nsecret\n' >login.txt
@@ -45,7 +48,20 @@ fn type_in(host: &Host, relay: &Relay, command: &str, limit_s: u64) -> Result<Ra
         ("prod", "main"),
         ("cluster set shop", "cluster set main"),
         ("cluster delete shop", "cluster delete main"),
+        ("key new lyon", "key new own"),
+        ("--key lyon", "--key own"),
         ("lyon nice", "lyon"),
+        ("lyon-publisher)\"", "h1-publisher)\""),
+        ("qb admin add-key mira", "qb admin add-key root"),
+        ("ADMIN KEY", "root $(qb key export-public h1)"),
+        ("mira=KEY", "mira=$(qb key export-public third)"),
+        ("KEY,KEY", "$(qb key export-public other),$(qb key export-public third)"),
+        ("ID", "$(qb fleet show | sed -n 's/^id  *//p')"),
+        ("SITE-ID", r#"$(sed -n 's/^id = "\(.*\)"/\1/p' $QB_CONFIG)"#),
+        ("web-1:/var/log/syslog", "h2:/etc/hostname"),
+        ("web-1:/etc/", "h2:/tmp/"),
+        ("root ~/.ssh/qb.pub", "root $(qb key export-public other)"),
+        ("node-1,node-2", "h1,h2"),
         ("lyon", "h1"),
         ("https://relay.example", url.as_str()),
         ("--relay-key KEY", key.as_str()),
@@ -69,6 +85,7 @@ fn type_in(host: &Host, relay: &Relay, command: &str, limit_s: u64) -> Result<Ra
 
 fn other_guides(host: &Host, relay: &Relay) -> Result<()> {
     shell::run(host, "a fleet", &format!("RELAY={} RELAY_KEY={}; {PREPARE}", relay.url(), relay.key))?;
+    host.push_folder(&root().join("docs/examples/shops"), "/root/files/shops")?;
     let listed = std::fs::read_to_string(root().join("tests/tests/kubernetes/guides/exceptions.txt"))?;
     let exceptions =
         BTreeSet::from_iter(listed.lines().filter(|line| !line.is_empty() && !line.starts_with('#')));
@@ -79,14 +96,14 @@ fn other_guides(host: &Host, relay: &Relay) -> Result<()> {
         )?;
         for command in pages::commands(page)?.iter().filter(|line| line.split(' ').any(|word| word == "qb")) {
             let is_exception = exceptions.contains(command.as_str());
-            unused.remove(command.as_str());
             typed[usize::from(is_exception)] += 1;
             let ran = type_in(host, relay, command, if is_exception { BRIEFLY_S } else { LATE.as_secs() })?;
-            let is_right = if is_exception {
-                !ran.stderr.starts_with("error: ")
-            } else {
-                ran.code == 0 || ran.stderr.contains("Cannot ask for confirmation without a terminal")
-            };
+            let has_run =
+                ran.code == 0 || ran.stderr.contains("Cannot ask for confirmation without a terminal");
+            if !has_run {
+                unused.remove(command.as_str());
+            }
+            let is_right = has_run || (is_exception && !ran.stderr.starts_with("error: "));
             if !is_right {
                 faults.push(format!(
                     "docs/{page}: {command}\nended with {}: {}",
@@ -98,12 +115,12 @@ fn other_guides(host: &Host, relay: &Relay) -> Result<()> {
     }
     eprintln!("typed {} commands of the guides, and {} exceptions", typed[0], typed[1]);
     ensure!(typed[0] > typed[1], "most commands are exceptions");
+    faults.extend(unused.iter().map(|line| format!("exceptions.txt: this runs, or is in no guide: {line}")));
     ensure!(
         faults.is_empty(),
         "mend these, or list what they need in exceptions.txt:\n{}",
         faults.join("\n")
     );
-    ensure!(unused.is_empty(), "no guide has these lines of exceptions.txt: {unused:?}");
     Ok(())
 }
 
