@@ -326,7 +326,7 @@ test-instances FILTER="": build
     cargo build {{ all }} --test instances
     unshare --net sh -euc 'ip link set lo up; exec .ci/cargo-test {{ all }} --test instances -- {{ FILTER }} --nocapture'
 
-# The relay as docs/relay.md deploys it: over PostgreSQL, behind proxies, by ACME, in a container; in a network of its own
+# The relay as docs/guides/relay.md deploys it: over PostgreSQL, behind proxies, by ACME, in a container; in a network of its own
 [group('test as root')]
 test-relay: build
     @.ci/setup postgres relay

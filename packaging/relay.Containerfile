@@ -1,4 +1,4 @@
-# The relay as a container. The build context is its package, unpacked: see docs/relay.md.
+# The relay as a container. The build context is its package, unpacked: see docs/guides/relay.md.
 # Any base with glibc 2.28 or newer, sh and install will do.
 ARG BASE=debian:12-slim
 FROM ${BASE}

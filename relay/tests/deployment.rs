@@ -1,4 +1,4 @@
-//! The relay as `docs/relay.md` deploys it: behind real proxies with the page's configurations, in a container, and read by
+//! The relay as `docs/guides/relay.md` deploys it: behind real proxies with the page's configurations, in a container, and read by
 //! Prometheus' own checker. The ports are those of the page: `just test-relay` runs one test at a time in a network of its own.
 
 #![allow(clippy::unwrap_used)]
@@ -38,7 +38,7 @@ use program::{Program, write_certificate};
 use site::OLGA;
 
 const MANUAL: &str =
-    concat!(include_str!("../../docs/relay.md"), include_str!("../../docs/reference/relay.md"));
+    concat!(include_str!("../../docs/guides/relay.md"), include_str!("../../docs/reference/relay.md"));
 
 /// The first code block below a heading of the manual, with `localhost` and `dir` for the reader's name and files.
 fn sample(heading: &str, dir: &Path) -> String {

@@ -13,7 +13,7 @@ const COLUMNS: &str = "100";
 const HEAD: &str = "# Commands
 
 Every command of the three programs: `qb` for administrators, `qb-agent` on each machine of a site, `qb-relay` on a
-server on the internet. [Tutorial](tutorial.md) and [Concepts](concepts.md) are the places to begin.
+server on the internet. [Tutorial](getting-started/tutorial.md) and [Concepts](getting-started/concepts.md) are the places to begin.
 
 This page is generated from the programs' own help: `just generate` writes it anew.
 ";

@@ -156,7 +156,7 @@ fn options(site: &Site<'_>) -> Result<()> {
         r#"rm /run/load; echo "$(grep -vc ^200 /run/answers) of $(wc -l </run/answers) writes failed, the slowest took $(sort -nk2 /run/answers | tail -1)"
         test -s /run/answers; test -z "$(grep -v ^200 /run/answers | tee /dev/stderr)"; stored load | grep -aq secretbox:v1:qb-2:"#,
     )?;
-    // As docs/options.md says to check it.
+    // As docs/guides/options.md says to check it.
     until(
         first,
         "the site's chain has a head of the API's audit log",

@@ -141,7 +141,7 @@ fn from_a_relay(fleet: &Fleet) -> Result<()> {
     let checked = far.ok(&["qb-relay", "check"])?.stdout;
     ensure!(checked.contains(&url), "{checked}");
 
-    // As docs/install.md has it for a server that is not trusted.
+    // As docs/getting-started/install.md has it for a server that is not trusted.
     let host = fleet.machines([2], &Kind::default())?.remove(0);
     let fingerprint = &publisher.fingerprint;
     let script = format!(

@@ -8,7 +8,7 @@ const CORRECTED: [&str; 1] =
     ["GET /enroll/{site} 200 can be application/json: object now, and was application/json: string"];
 
 /// Where a release's packages declared less than they need. Without these a stock system installed them, and then could not
-/// be a node or verify a server. Each further dependency has to be added here, and to `docs/upgrade.md`.
+/// be a node or verify a server. Each further dependency has to be added here, and to `docs/guides/upgrade.md`.
 const DECLARED: [&str; 2] = [
     "package qb can be ca-certificates now, and was libc6 (>= 2.28)",
     "package qb-agent can be ca-certificates or iproute2 or iptables or kmod or mount or procps or util-linux now, and was \

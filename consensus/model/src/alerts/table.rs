@@ -416,7 +416,7 @@ pub fn page() -> String {
          Made from the table in `consensus/model/src/alerts/table.rs`: `QB_BLESS=1 cargo test -p qb-model alerts`.\n\n\
          `qb alert list` and the web portal show the alerts that are firing and those resolved in the last 24 hours. The \
          agent exports them as the metric `qb_alert_firing`. NAME stands for the node or cluster that an alert is about. \
-         [Monitoring](monitoring.md) says how to silence one, or to change its thresholds.\n",
+         [Monitoring](guides/monitoring.md) says how to silence one, or to change its thresholds.\n",
     );
     for (heading, entries) in
         [("Alerts of a site", of_sites()), ("Alerts that a relay raises", OF_RELAYS.to_vec())]

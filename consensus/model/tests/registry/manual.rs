@@ -13,7 +13,7 @@ Everything that an admin can sign. `just generate` writes this page and the [JSO
 
 - **Role** is the lowest role of the author. With *quorum*, as many owners must sign as the site's policy requires.
 - Keys of the classes `cli`, `hardware` and `agent-origin` sign every order that the role allows, and so do owners' passkeys where the
-  site [trusts its portal](trusted-portal.md). Only `portal.set` needs `cli` or `hardware`. **Other keys** names the
+  site [trusts its portal](getting-started/trusted-portal.md). Only `portal.set` needs `cli` or `hardware`. **Other keys** names the
   further classes that may sign it under the default policy.
 - **Level** is the feature level that the site needs. Some values need a higher one, such as a key of class `automation`.
 

@@ -205,7 +205,7 @@ fn an_executor_believes_only_the_signed_restore() {
     }
 }
 
-/// docs/backups.md sends administrators this way before they bring a cluster back on another machine.
+/// docs/guides/backups.md sends administrators this way before they bring a cluster back on another machine.
 #[test]
 fn a_cluster_without_control_plane_nodes_is_deleted_once_these_are_revoked() {
     let mut site = Site::with_blue(9, &[102], &[105, 106]);

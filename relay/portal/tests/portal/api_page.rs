@@ -50,7 +50,7 @@ same version of the document is at `/v1/openapi.json` of each door.
   send the token as `Authorization: Bearer TOKEN`.
 - **Changing** a site is possible in one way only: an administrator signs an intent, and `POST /v1/sites/{site}/intents`
   submits it. `qb` signs and submits; there is no route that changes a site without a signature.
-  [REST](rest.md) has plain routes for which `qb` signs, and a client that signs by itself.
+  [REST](guides/rest.md) has plain routes for which `qb` signs, and a client that signs by itself.
 - A site is named by its name or its id. Times are milliseconds since 1970 (UTC), sizes are bytes.
 - Reads of a site accept `consistency=linearizable`. The door then
   answers only when its copy of the state holds everything that was confirmed to anybody before.

@@ -20,7 +20,7 @@ use qb_tests::surface::root;
 use super::shell;
 use pages::replaced;
 
-const TUTORIAL: &str = "tutorial.md";
+const TUTORIAL: &str = "getting-started/tutorial.md";
 /// The tutorial's first command that takes something away.
 const CLEAN_UP: &str = "sudo qb cluster detach";
 /// For how many seconds an exception may run. A malformed command ends at once.

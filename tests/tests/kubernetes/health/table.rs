@@ -25,7 +25,7 @@ pub(super) enum Advice {
         command: &'static str,
         /// Words of one line of its output.
         cause: &'static [&'static str],
-        /// What docs/alerts.md or docs/troubleshooting.md tells that person to do.
+        /// What docs/alerts.md or docs/guides/troubleshooting.md tells that person to do.
         then: &'static [Script],
     },
 }
