@@ -76,7 +76,7 @@ fn type_in(host: &Host, relay: &Relay, command: &str, limit_s: u64) -> Result<Ra
         ("https://10.20.1.11:8443", "https://10.77.0.1:8443"),
     ];
     let script = format!(
-        r#"cd /tmp/guide; export QB_CONFIG=/tmp/guide/config/config.toml QB_PASSPHRASE_FILE=/root/passphrase
+        r#"cd /tmp/guide; export QB_CONFIG=/tmp/guide/config/config.toml QB_KEY=h1 QB_PASSPHRASE_FILE=/root/passphrase
         sudo() {{ "$@"; }}; {}"#,
         replaced(command, &rules)
     );
