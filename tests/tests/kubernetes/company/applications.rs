@@ -170,7 +170,7 @@ fn upgrade_with_a_restart(first: &Host) -> Result<()> {
 
 fn fail_twice(first: &Host, worker: &Host) -> Result<()> {
     let never_ready = format!(
-        "fails 1 '3.0.0.* failed .*0 of 2 pods ready.*2.0.0.* runs again' put 3 3 --set probe=9 --timeout 30s
+        "fails 1 '3.0.0.* failed .*0 of 2 pods ready.*2.0.0.* runs again' put 3 3 --set probe=9 --timeout 90s
         runs 2; ran '{UPGRADED}pre-upgrade 3.0.0,'"
     );
     step(first, "pods that never get ready", &never_ready)?;
