@@ -209,6 +209,7 @@ const MAY_BE_MISSING: &[&str] = &[
     "KubernetesView.losses",
     "LinkView.agent",
     "LoginView.sso",
+    "LossesView.partial",
     "NodeView.agent_upgrade",
     "NodeView.executor",
     "NodeView.let_in_as",

@@ -264,7 +264,7 @@ fn loss_lines(losses: &LossesView) -> String {
         ));
     }
     if losses.partial {
-        out.push_str("This list is incomplete: in a cluster of this size, qb checks only local claims.\n");
+        out.push_str("This list is incomplete: in a cluster of this size, only local claims are checked.\n");
     }
     out
 }
