@@ -102,9 +102,10 @@ where
     Cli::from_arg_matches(&matches)
 }
 
-/// Whether this is a key, an id or a digest that begins with a hyphen, as one of 64 does in base64url.
+/// Whether this is a key, id or digest, or a list of them, that begins with a hyphen, as one of 64 does in base64url.
 fn starts_with_hyphen(arg: &OsStr) -> bool {
-    arg.to_str().is_some_and(|arg| arg.starts_with('-') && arg.parse::<qb_model::Digest>().is_ok())
+    let is_key = |word: &str| word.parse::<qb_model::Digest>().is_ok();
+    arg.to_str().is_some_and(|arg| arg.starts_with('-') && arg.split(',').all(is_key))
 }
 
 /// Writes keys that begin with a hyphen so that none is read as a flag: behind their option with an equals sign, or

@@ -148,6 +148,13 @@ fn keys_that_begin_with_a_hyphen_are_read() {
 }
 
 #[test]
+fn a_list_of_keys_that_begins_with_a_hyphen_is_read() {
+    let keys = [0xf8, 1].map(|byte| qb_model::PublicKey([byte; 32]).to_string()).join(",");
+    assert!(keys.starts_with('-'));
+    qb_cli::cmd::help::parse(["qb", "recovery", "set", &keys, "--threshold", "2", "--all-sites"]).unwrap();
+}
+
+#[test]
 fn tokens_are_minted_with_bounds() {
     let good = [
         "qb",
