@@ -23,6 +23,8 @@ use crate::wait::eventually;
 
 /// How long it may take from its start until it answers.
 const START_LIMIT: Duration = Duration::from_secs(20);
+/// How long a copy may take after its start. Nodes that have missed it for a while pause before they dial again.
+const COPY_LIMIT: Duration = qb_link::limits::RETRY_MAX.saturating_add(Duration::from_secs(30));
 /// Longest wait for an answer: longer than any `?wait=` that is asked for.
 const TIMEOUT: Duration = Duration::from_secs(40);
 
@@ -193,7 +195,7 @@ impl Relay {
     pub fn await_audit_copy(&self, number: u64) -> Result<()> {
         let flags = rusqlite::OpenFlags::SQLITE_OPEN_READ_ONLY;
         let database = rusqlite::Connection::open_with_flags(self.state.join("relay.sqlite"), flags)?;
-        eventually(START_LIMIT, "the relay has a copy of the audit log", || {
+        eventually(COPY_LIMIT, "the relay has a copy of the audit log", || {
             let row = [format!("audit{number:020}")];
             Ok(database.query_row("SELECT 1 FROM views WHERE part = ?1", row, |_| Ok(()))?)
         })
@@ -206,7 +208,7 @@ impl Relay {
     pub fn await_state_copy(&self) -> Result<()> {
         let flags = rusqlite::OpenFlags::SQLITE_OPEN_READ_ONLY;
         let database = rusqlite::Connection::open_with_flags(self.state.join("relay.sqlite"), flags)?;
-        eventually(START_LIMIT, "the relay has a copy of the signed state", || {
+        eventually(COPY_LIMIT, "the relay has a copy of the signed state", || {
             Ok(database.query_row("SELECT 1 FROM views WHERE part = 'signed-state'", [], |_| Ok(()))?)
         })
     }
