@@ -26,30 +26,63 @@ const RENEW_MS: u64 = 7 * DAY_MS;
 const YOUNG: u64 = 500;
 /// New records after which the relay checks again whether a copy is due. It also does after an hour.
 const CHECK_RECORDS: u64 = 20;
+/// Milliseconds after which a check that has failed once is repeated. They double with each further failure, up to an hour.
+const RETRY_MS: u64 = 15_000;
 
 /// Bounds the memory for states that are being copied.
 static COPYING: Semaphore = Semaphore::const_new(4);
 
+/// What the relay knows of a site when it checks whether a copy is due.
+#[derive(Clone, Copy)]
+struct Check {
+    /// Milliseconds since 1970.
+    at: u64,
+    /// The number of the site's last record.
+    last: u64,
+    voters: Option<Digest>,
+}
+
 /// Updates the copy of one site.
 #[derive(Default)]
 pub(crate) struct StateCopier {
-    /// The time, the number of the site's last record and its voters at the last check.
-    checked: Option<(u64, u64, Option<Digest>)>,
+    checked: Option<Check>,
+    /// How many checks in a row have failed.
+    failures: u32,
 }
 
 impl StateCopier {
     /// Copies the state if there is no copy, or it is old or signed by other voters.
     pub(crate) async fn refresh(&mut self, store: &Store, site: &LiveSite) -> Answer<()> {
         let last = site.views.get::<Head>(ViewKind::Head).map_or(0, |(head, _)| head.index);
-        let (at, voters) = (now(), site.checkpoints.voters());
-        let is_checked = self.checked.is_some_and(|(then, record, signers)| {
-            at.abs_diff(then) < HOUR_MS && last.abs_diff(record) < CHECK_RECORDS && signers == voters
-        });
-        if last < YOUNG || is_checked {
+        let check = Check { at: now(), last, voters: site.checkpoints.voters() };
+        if !self.is_due(check) {
             return Ok(());
         }
         let Ok(_turn) = COPYING.try_acquire() else { return Ok(()) };
-        self.checked = Some((at, last, voters));
+        let result = Self::copy(store, site, check).await;
+        self.note(check, result.is_ok());
+        result
+    }
+
+    fn is_due(&self, now: Check) -> bool {
+        let pause = match self.failures.checked_sub(1) {
+            Some(earlier) => RETRY_MS.saturating_mul(2_u64.saturating_pow(earlier)).min(HOUR_MS),
+            None => HOUR_MS,
+        };
+        now.last >= YOUNG
+            && self.checked.is_none_or(|then| {
+                now.at.abs_diff(then.at) >= pause
+                    || now.last.abs_diff(then.last) >= CHECK_RECORDS
+                    || now.voters != then.voters
+            })
+    }
+
+    fn note(&mut self, check: Check, has_succeeded: bool) {
+        self.checked = Some(check);
+        self.failures = if has_succeeded { 0 } else { self.failures.saturating_add(1) };
+    }
+
+    async fn copy(store: &Store, site: &LiveSite, Check { at, voters, .. }: Check) -> Answer<()> {
         let is_current = |label: StateLabel| {
             at.abs_diff(label.at) < RENEW_MS && voters.is_none_or(|voters| voters == label.voters)
         };
@@ -111,7 +144,22 @@ pub(crate) fn upload(bytes: Vec<u8>) -> Upload {
 
 #[cfg(test)]
 mod tests {
-    use super::{Name, STATE_COPY_BYTES, warn_if_nearly_too_large};
+    use super::{Check, Name, STATE_COPY_BYTES, StateCopier, warn_if_nearly_too_large};
+
+    #[test]
+    fn a_failed_copy_is_repeated_soon_and_then_less_often() {
+        let (mut copier, mut check) = (StateCopier::default(), Check { at: 0, last: 600, voters: None });
+        let outcomes = [[false; 10].as_slice(), &[true, false]].concat();
+        let pauses = outcomes.into_iter().map(|has_succeeded| {
+            copier.note(check, has_succeeded);
+            let before = check.at;
+            while !copier.is_due(check) {
+                check.at += 1_000;
+            }
+            (check.at - before) / 1_000
+        });
+        assert_eq!(Vec::from_iter(pauses), [15, 30, 60, 120, 240, 480, 960, 1920, 3600, 3600, 3600, 15]);
+    }
 
     #[test]
     fn a_state_near_the_limit_is_announced() {
