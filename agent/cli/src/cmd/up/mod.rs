@@ -99,10 +99,7 @@ pub async fn up(ctx: &Ctx, args: UpArgs) -> Result<(), CliError> {
     let found = observe(ctx, &own, &args.cluster).await?;
     args.bundle.as_deref().map(check::is_bundle).transpose()?;
     let source = cluster::source(&args)?;
-    let mut steps = steps::describe(&found, &own.name, &args.cluster, &source);
-    if let Some(last) = steps.last_mut().filter(|_| args.open_firewall) {
-        last.push_str("; its nodes open firewalld and ufw for it");
-    }
+    let mut steps = steps::describe(&found, &own.name, &args.cluster, &source, args.open_firewall);
     if let Some(last) = steps.last_mut().filter(|_| !args.no_storage && !found.cluster) {
         last.push_str("; add-on local-path gives it volumes");
     }
@@ -144,13 +141,18 @@ pub async fn up(ctx: &Ctx, args: UpArgs) -> Result<(), CliError> {
     ))
 }
 
+/// The option that `--open-firewall` sets, as `NAME=VALUE`.
+fn firewall_option() -> String {
+    format!("{}=on", qb_model::settings::OPEN_FIREWALL)
+}
+
 /// Signs the consent of `--open-firewall`, if that was given.
 async fn consent_to_firewall(inner: &Ctx, args: &UpArgs) -> Result<(), CliError> {
     use crate::cmd::cluster::options::{SetArgs, set};
     if !args.open_firewall {
         return Ok(());
     }
-    let options = vec![format!("{}=on", qb_model::settings::OPEN_FIREWALL)];
+    let options = vec![firewall_option()];
     let request = SetArgs { cluster: args.cluster.clone(), options, rotate_key: false }.request()?;
     set(&mut inner.session().await?, &args.cluster, &request).await
 }
@@ -203,6 +205,7 @@ async fn observe(ctx: &Ctx, own: &OwnSite, cluster: &Name) -> Result<Found, CliE
     found.cluster = known.is_some();
     found.settings = known.and_then(|known| known.settings.clone());
     found.attached = known.is_some_and(|known| known.members.iter().any(|m| m.node == site.door.node));
+    found.opens_firewall = known.is_some_and(|known| known.options.contains(&firewall_option()));
     Ok(found)
 }
 

@@ -20,6 +20,8 @@ pub struct Found {
     pub settings: Option<Settings>,
     /// This machine is one of its nodes, or becomes one.
     pub attached: bool,
+    /// Its nodes may open their firewalls.
+    pub opens_firewall: bool,
 }
 
 /// Where Kubernetes comes from.
@@ -50,8 +52,14 @@ impl Source {
     }
 }
 
-/// The steps that are left, numbered; none if all is done.
-pub fn describe(found: &Found, site: &Name, cluster: &Name, source: &Source) -> Vec<String> {
+/// The steps that are left, numbered; none if all is done. `open_firewall` is the flag of that name.
+pub fn describe(
+    found: &Found,
+    site: &Name,
+    cluster: &Name,
+    source: &Source,
+    open_firewall: bool,
+) -> Vec<String> {
     let mut steps = Vec::new();
     if !found.site {
         steps.push(format!("create site {site}; its keys are stored on this machine, readable by root only"));
@@ -61,6 +69,9 @@ pub fn describe(found: &Found, site: &Name, cluster: &Name, source: &Source) -> 
     }
     if !found.cluster && found.bundle.as_ref() != Some(source.version()) {
         steps.push(source.to_string());
+    }
+    if open_firewall && !found.opens_firewall {
+        steps.push(format!("allow the nodes of cluster {cluster} to open firewalld and ufw for it"));
     }
     match (found.cluster, found.attached) {
         (_, true) => {}
@@ -83,7 +94,7 @@ mod tests {
         let (site, cluster) = ("oslo".parse().unwrap(), "main".parse().unwrap());
         let source = Source::Download { version: "1.36.2".parse().unwrap() };
         let of = |found: &Found| {
-            let steps = describe(found, &site, &cluster, &source);
+            let steps = describe(found, &site, &cluster, &source, false);
             steps.iter().map(|step| step[5..].split(' ').next().unwrap().to_owned()).collect::<Vec<_>>()
         };
         let mut found = Found::default();
@@ -99,5 +110,12 @@ mod tests {
         assert_eq!(of(&found), ["attach"]);
         found.attached = true;
         assert!(of(&found).is_empty());
+        let with_flag = |found: &Found| describe(found, &site, &cluster, &source, true);
+        assert_eq!(
+            with_flag(&found),
+            ["  1  allow the nodes of cluster main to open firewalld and ufw for it"]
+        );
+        found.opens_firewall = true;
+        assert!(with_flag(&found).is_empty());
     }
 }
