@@ -220,6 +220,11 @@ fn a_cluster_is_said_to_survive_a_loss_only_if_that_was_checked_and_nothing_is_d
         text.ends_with("ago.\nIf h1 is lost:\n  pod shop/cart fits on no other node\n  and 2 more\n"),
         "{text}"
     );
+    let partial = losses.replace(r#""more": 0"#, r#""more": 2, "partial": true"#);
+    let (_, text) = health(&[], &[], |prod| {
+        prod.kubernetes.as_mut().unwrap().losses = serde_json::from_str(&partial).unwrap();
+    });
+    assert!(text.contains("2 other machines.\nThis list is incomplete"), "{text}");
 }
 
 #[test]

@@ -13,6 +13,10 @@ use crate::text::{Clock, clean, count, plural, span};
 
 /// The summary below the findings.
 pub fn summary(view: &PreflightView) -> String {
+    if view.hosts == 0 && view.findings.is_empty() && view.missing.is_empty() {
+        return "There is no machine to check. To check the nodes of a cluster, name it: qb preflight CLUSTER"
+            .to_owned();
+    }
     let errors = view.findings.iter().filter(|f| f.severity == Severity::Error).count();
     let warnings = view.findings.len() - errors;
     let found = match (errors, warnings) {
@@ -58,11 +62,6 @@ pub(super) fn show(ctx: &Ctx, view: &PreflightView) -> Result<Exit, CliError> {
         }
     }
     ctx.out.hint(&summary(view));
-    if view.hosts == 0 {
-        ctx.out.hint(
-            "Nothing was checked. Without a name, only the pool is; for a cluster: qb preflight CLUSTER",
-        );
-    }
     let blocks = view.findings.iter().any(|f| f.severity == Severity::Error);
     Ok(if blocks { Exit::Findings } else { Exit::Done })
 }

@@ -155,16 +155,17 @@ pub(super) async fn await_link(session: &Session<'_>, key: PublicKey) {
     let lacks_link =
         |site: SiteView| site.relays.iter().any(|relay| relay.key == key && relay.links.is_empty());
     // The registration has succeeded, whether or not the door still answers.
-    while session.api.site().await.is_ok_and(lacks_link) {
-        if started.elapsed() >= LINK_TIMEOUT {
-            session
-                .ctx
-                .out
-                .hint("No node has connected to the relay yet. `qb site status` shows when one has.");
-            return;
+    let unlinked = loop {
+        match session.api.site().await.map(lacks_link) {
+            Ok(false) => return,
+            Ok(true) if started.elapsed() < LINK_TIMEOUT => {
+                tokio::time::sleep(Duration::from_millis(200)).await;
+            }
+            Ok(true) => break "No node has connected to the relay yet.",
+            Err(_) => break "The site did not say whether a node has connected to the relay.",
         }
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+    };
+    session.ctx.out.hint(&format!("{unlinked} `qb site status` shows when one has."));
 }
 
 /// Finds the signed registration for an organisation in the trust log.

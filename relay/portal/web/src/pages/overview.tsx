@@ -1,6 +1,6 @@
 // A cluster at a glance: does it work, what is wrong, what does it have?
 
-import type { ClusterView } from '../api/schema.ts';
+import type { ClusterView, LossesView } from '../api/schema.ts';
 import { authorLabel } from '../signed/sso/names.ts';
 import { now, sitePath } from '../state/app.ts';
 import { data, useLive } from '../state/data.ts';
@@ -19,6 +19,15 @@ function Requested({ label, part, whole, show }: { label: string; part: number; 
       <dd class="row wrap"><Meter part={part} whole={whole} label={label} /><span class="faint">{show(part)} of {show(whole)}</span></dd>
     </>
   );
+}
+
+/** What the list of losses leaves out, in the words of `qb cluster health`. */
+function lossesNote({ more, partial }: LossesView): string | null {
+  const notes = [
+    more > 0 && `Something also depends on ${plural(more, 'other machine')}.`,
+    partial && 'This list is incomplete: in a cluster of this size, only local claims are checked.',
+  ];
+  return notes.filter(Boolean).join(' ') || null;
 }
 
 export function Overview({ c }: { c: ClusterView }) {
@@ -48,7 +57,7 @@ export function Overview({ c }: { c: ClusterView }) {
           </ul>
         </Card>
         {k?.losses && survives !== null ? (
-          <Card title="If a machine is lost" note={k.losses.partial ? 'This list is incomplete: in a cluster of this size, qb checks only local claims.' : k.losses.more > 0 ? `Something also depends on ${plural(k.losses.more, 'other machine')}.` : null}>
+          <Card title="If a machine is lost" note={lossesNote(k.losses)}>
             <Rows
               heads={['Machine', 'Effect']}
               none="The cluster survives the loss of any one machine."
