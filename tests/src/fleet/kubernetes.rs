@@ -322,6 +322,8 @@ impl Host {
             "qb /var/lib/qb/agent/",
             // It belongs to the site, and appears some time after the machine is authorized.
             "qb /var/lib/qb/exec/uses-permits",
+            // It comes with the first order, and must outlast every cluster, as the floor does.
+            "qb /var/lib/qb/exec/owners.json",
             // systemd makes it for any unit of qb, and keeps it while one is loaded.
             "unit qb.slice ",
             // The executor lists the pending updates now and then.

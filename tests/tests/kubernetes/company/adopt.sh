@@ -141,7 +141,7 @@ theirs() {
     systemctl show -p MainPID containerd
     ip route | grep -v own0
     ip -br link | cut -d' ' -f1 | grep -v -e veth -e own0
-    iptables-save | grep -i qb || true
+    iptables-save | grep -iw qb || true
 }
 
 # The cluster's objects, and what people set on its Nodes.
