@@ -217,6 +217,9 @@ pub(super) fn remove(dirs: &[PathBuf]) -> Result<()> {
 }
 
 fn remove_one(dir: &Path) {
+    // runc freezes a container while it changes its limits, and in version 1 a frozen process outlives SIGKILL. Only groups
+    // of the freezer have this file.
+    let _ = fs::write(dir.join("freezer.state"), "THAWED");
     folders(dir).iter().for_each(|below| remove_one(below));
     // A busy one is tried again.
     let _ = fs::remove_dir(dir);
@@ -251,5 +254,26 @@ mod tests {
                 "/sys/fs/cgroup/unified/c",
             ]
         );
+    }
+
+    mod as_root {
+        use super::*;
+
+        #[test]
+        fn a_frozen_process_goes_with_its_group() -> Result<()> {
+            let tag = format!("qb-lab-frozen-{}", std::process::id());
+            let mut child = std::process::Command::new("sleep").arg("600").spawn()?;
+            for dir in make(&tag, "h1")? {
+                fs::write(dir.join("cgroup.procs"), child.id().to_string())?;
+                for (file, frozen) in [("freezer.state", "FROZEN"), ("cgroup.freeze", "1")] {
+                    if dir.join(file).exists() {
+                        fs::write(dir.join(file), frozen)?;
+                    }
+                }
+            }
+            remove(&find(&tag)?)?;
+            ensure!(!child.wait()?.success() && find(&tag)?.is_empty());
+            Ok(())
+        }
     }
 }

@@ -271,8 +271,7 @@ impl Story<'_> {
     }
 
     fn release(&self) -> Result<()> {
-        let script =
-            "qb cluster release main --confirm main; objects >/tmp/objects; ! grep -w qb /tmp/objects || exit 1";
+        let script = "qb cluster release main --confirm main; objects >/tmp/objects; ! grep -w qb /tmp/objects || exit 1";
         run(self.first(), "the cluster is released", script)?;
         let script = "test ! -e /var/lib/qb/exec/clusters/main; dpkg --purge qb qb-agent >&2";
         self.hosts.iter().try_for_each(|host| run(host, "qb is purged", script))
