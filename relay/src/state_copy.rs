@@ -26,7 +26,8 @@ const RENEW_MS: u64 = 7 * DAY_MS;
 const YOUNG: u64 = 500;
 /// New records after which the relay checks again whether a copy is due. It also does after an hour.
 const CHECK_RECORDS: u64 = 20;
-/// Milliseconds after which a check that has failed once is repeated. They double with each further failure, up to an hour.
+/// The least pause in milliseconds after two checks in a row have failed. It doubles with each further failure, up to an hour.
+/// After one failure there is none, so that a link that was lost is made up for when it returns.
 const RETRY_MS: u64 = 15_000;
 
 /// Bounds the memory for states that are being copied.
@@ -60,14 +61,15 @@ impl StateCopier {
         }
         let Ok(_turn) = COPYING.try_acquire() else { return Ok(()) };
         let result = Self::copy(store, site, check).await;
-        self.note(check, result.is_ok());
+        self.note(Check { at: now(), ..check }, result.is_ok());
         result
     }
 
     fn is_due(&self, now: Check) -> bool {
-        let pause = match self.failures.checked_sub(1) {
-            Some(earlier) => RETRY_MS.saturating_mul(2_u64.saturating_pow(earlier)).min(HOUR_MS),
-            None => HOUR_MS,
+        let pause = match self.failures {
+            0 => HOUR_MS,
+            1 => 0,
+            failures => RETRY_MS.saturating_mul(2_u64.saturating_pow(failures - 2)).min(HOUR_MS),
         };
         now.last >= YOUNG
             && self.checked.is_none_or(|then| {
@@ -158,7 +160,7 @@ mod tests {
             }
             (check.at - before) / 1_000
         });
-        assert_eq!(Vec::from_iter(pauses), [15, 30, 60, 120, 240, 480, 960, 1920, 3600, 3600, 3600, 15]);
+        assert_eq!(Vec::from_iter(pauses), [0, 15, 30, 60, 120, 240, 480, 960, 1920, 3600, 3600, 0]);
     }
 
     #[test]

@@ -522,7 +522,9 @@ fn findings_and_their_sum() {
         "1 error in 2 nodes, 2 pairs, 28 probes, 0.3 s.  More: qb preflight explain NET-ONE-WAY"
     );
     let empty = qb_portal::view::PreflightView { hosts: 0, findings: vec![], missing: vec![], ..view };
-    assert!(preflight::report::summary(&empty).starts_with("There is no machine to check."));
+    assert!(preflight::report::summary(&empty).starts_with("The pool has no machines to check."));
+    let empty = qb_portal::view::PreflightView { cluster: "prod".parse().ok(), ..empty };
+    assert_eq!(preflight::report::summary(&empty), "Cluster prod has no nodes to check.");
     assert!(preflight::explain::explain("net-one-way").is_ok() && preflight::explain::explain("XX").is_err());
 }
 

@@ -138,6 +138,7 @@ function page(view: PreflightView | null, query = ''): string {
 test('the page: never run, clean, running, with parts that are not known', () => {
   assert.match(page(null), /It takes about a second and changes nothing/);
   assert.match(page(run(7)), /No findings\. 7 hosts, 42 pairs, 84 probes in 0\.9 s\./);
+  assert.match(page({ ...run(7), hosts: 0 }), /There were no machines to check\./);
   const half = page({ ...run(7), running: true, answered: 41, matrix: run(7).matrix.slice(0, 20) });
   assert.match(half, /41 of 84 probes/);
   assert.doesNotMatch(half, /no findings/i);

@@ -13,9 +13,11 @@ use crate::text::{Clock, clean, count, plural, span};
 
 /// The summary below the findings.
 pub fn summary(view: &PreflightView) -> String {
-    if view.hosts == 0 && view.findings.is_empty() && view.missing.is_empty() {
-        return "There is no machine to check. To check the nodes of a cluster, name it: qb preflight CLUSTER"
-            .to_owned();
+    if view.hosts == 0 && !view.running && view.findings.is_empty() && view.missing.is_empty() {
+        return match &view.cluster {
+            Some(cluster) => format!("Cluster {cluster} has no nodes to check."),
+            None => "The pool has no machines to check. To check a cluster: qb preflight CLUSTER".to_owned(),
+        };
     }
     let errors = view.findings.iter().filter(|f| f.severity == Severity::Error).count();
     let warnings = view.findings.len() - errors;

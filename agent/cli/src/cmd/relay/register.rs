@@ -161,8 +161,8 @@ pub(super) async fn await_link(session: &Session<'_>, key: PublicKey) {
             Ok(true) if started.elapsed() < LINK_TIMEOUT => {
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
-            Ok(true) => break "No node has connected to the relay yet.",
-            Err(_) => break "The site did not say whether a node has connected to the relay.",
+            Ok(true) => break "No node has connected to the relay yet.".to_owned(),
+            Err(error) => break format!("Cannot tell whether a node has connected to the relay. {error}"),
         }
     };
     session.ctx.out.hint(&format!("{unlinked} `qb site status` shows when one has."));

@@ -111,6 +111,8 @@ pub async fn up(ctx: &Ctx, args: UpArgs) -> Result<(), CliError> {
     if !steps.is_empty() {
         confirm(ctx, &steps)?;
     }
+    // What was not among the steps is not signed.
+    let args = UpArgs { open_firewall: args.open_firewall && !found.opens_firewall, ..args };
     if !own.exists {
         site::create(ctx, &own.name)?;
     }

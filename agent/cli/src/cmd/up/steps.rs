@@ -70,9 +70,6 @@ pub fn describe(
     if !found.cluster && found.bundle.as_ref() != Some(source.version()) {
         steps.push(source.to_string());
     }
-    if open_firewall && !found.opens_firewall {
-        steps.push(format!("allow the nodes of cluster {cluster} to open firewalld and ufw for it"));
-    }
     match (found.cluster, found.attached) {
         (_, true) => {}
         (true, false) => steps.push(format!("attach this machine to cluster {cluster}")),
@@ -81,6 +78,9 @@ pub fn describe(
                 "create Kubernetes cluster {cluster} with this machine, which also runs its pods"
             ));
         }
+    }
+    if open_firewall && !found.opens_firewall {
+        steps.push(format!("allow cluster {cluster} to open its ports in firewalld and ufw"));
     }
     steps.iter().zip(1..).map(|(step, number)| format!("  {number}  {step}")).collect()
 }
@@ -111,10 +111,7 @@ mod tests {
         found.attached = true;
         assert!(of(&found).is_empty());
         let with_flag = |found: &Found| describe(found, &site, &cluster, &source, true);
-        assert_eq!(
-            with_flag(&found),
-            ["  1  allow the nodes of cluster main to open firewalld and ufw for it"]
-        );
+        assert_eq!(with_flag(&found), ["  1  allow cluster main to open its ports in firewalld and ufw"]);
         found.opens_firewall = true;
         assert!(with_flag(&found).is_empty());
     }

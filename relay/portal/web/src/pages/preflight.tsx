@@ -196,7 +196,7 @@ function Todo({ view }: { view: PreflightView }) {
         <h2>What to do</h2>
         {view.findings.length > 0 ? <span class="muted">in this order</span> : null}
       </div>
-      {view.findings.length > 0 ? <Findings findings={first} pair={pair} /> : view.running ? <p class="pad muted">Findings appear when the run is finished.</p> : (
+      {view.findings.length > 0 ? <Findings findings={first} pair={pair} /> : view.running ? <p class="pad muted">Findings appear when the run is finished.</p> : view.hosts === 0 && missing.length === 0 ? <p class="pad muted">There were no machines to check.</p> : (
         <p class="pad row">
           <span class={missing.length > 0 ? 't-idle' : 't-ok'}><Icon name={missing.length > 0 ? 'ring' : 'circle-check'} /></span>
           <span>No findings{missing.length > 0 ? ' among the known results' : ''}. {plural(view.hosts, 'host')}, {plural(view.pairs, 'pair')}, {plural(view.probes, 'probe')} in {duration(view.ms)}.</span>
