@@ -260,6 +260,8 @@ impl SiteData<'_> {
         cluster
             .stages
             .iter()
+            // Deleting a cluster drops its last upgrade, which the state records as the end of a stage.
+            .filter(|s| cluster.deleting.is_none() || s.word != "upgrade")
             .map(|s| {
                 let (done, of) = counts.get(s.word.as_str()).copied().unwrap_or((0, of));
                 // A halted upgrade ends before all nodes are upgraded.

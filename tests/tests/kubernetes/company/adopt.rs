@@ -271,7 +271,10 @@ impl Story<'_> {
     }
 
     fn release(&self) -> Result<()> {
-        let script = "qb cluster release main --confirm main; objects >/tmp/objects; ! grep -w qb /tmp/objects || exit 1";
+        let script =
+            "qb cluster release main --confirm main >/tmp/said 2>&1 || { cat /tmp/said >&2; exit 1; }
+            ! grep 'upgrade started' /tmp/said || exit 1
+            objects >/tmp/objects; ! grep -w qb /tmp/objects || exit 1";
         run(self.first(), "the cluster is released", script)?;
         let script = "test ! -e /var/lib/qb/exec/clusters/main; dpkg --purge qb qb-agent >&2";
         self.hosts.iter().try_for_each(|host| run(host, "qb is purged", script))
