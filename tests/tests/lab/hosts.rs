@@ -68,10 +68,17 @@ fn services_on_a_host_are_held_to_their_limits() -> Result<()> {
     let lab = Lab::create("t-limits")?;
     let host = lab.boot([1], &Kind::default())?.remove(0);
     let run = ["systemd-run", "--pipe", "--wait", "--quiet"];
-    let limited =
-        [&run[..], &["-p", "MemoryMax=20M", "sh", "-c", "head -c 60M /dev/zero | tail -c 60M >/dev/null"]];
-    let ran = host.exec(&limited.concat())?;
-    ensure!(ran.code != 0, "60 MB fitted into 20");
+    // The service fills the page cache, which the kernel can reclaim. An out-of-memory kill would raise an alert in every other
+    // laboratory on this machine, since all hosts read the one kernel's count of them.
+    let mib_held = |limit: &str| -> Result<u64> {
+        let reads = format!(
+            "truncate -s 60M /srv/{limit} && cat /srv/{limit} >/dev/null && systemctl show --value -p MemoryCurrent {limit}"
+        );
+        let options = ["--unit", limit, "-p", &format!("MemoryMax={limit}"), "sh", "-c", &reads];
+        Ok(host.ok(&[&run[..], &options].concat())?.stdout.trim().parse::<u64>()? >> 20)
+    };
+    let (roomy, limited) = (mib_held("200M")?, mib_held("20M")?);
+    ensure!(roomy >= 60 && limited <= 20, "{roomy} MiB with room, and {limited} MiB under a limit of 20");
     let strict = [&run[..], &["-p", "ProtectSystem=strict", "touch", "/etc/touched"]];
     let ran = host.exec(&strict.concat())?;
     ensure!(ran.code != 0 && host.exec(&["test", "-e", "/etc/touched"])?.code != 0, "it wrote to /etc");
