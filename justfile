@@ -1,5 +1,4 @@
-# `just` lists the recipes. They need sh, cargo and python3; `.ci/setup` installs what is missing,
-# and the recipes that build programs ask it for Node.js.
+# `just` lists the recipes. They need sh, cargo, Node.js and python3; `.ci/setup` installs what else is missing.
 #
 # The list shows one line of comment for each recipe. A recipe of tests belongs to a suite in `.config/suites.ini`, and calls
 # `.ci/cargo-test`, which fails where a filter selects nothing: `just test-scripts` checks both.

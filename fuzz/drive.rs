@@ -75,7 +75,7 @@ fn hex(bytes: &[u8]) -> String {
 
 fn unhex(line: &str) -> Vec<u8> {
     let digits: Vec<u32> = line.chars().filter_map(|c| c.to_digit(16)).collect();
-    digits.chunks_exact(2).map(|pair| (pair[0] * 16 + pair[1]) as u8).collect()
+    digits.as_chunks().0.iter().map(|[high, low]| (high * 16 + low) as u8).collect()
 }
 
 /// Leaves the seeds as files for libFuzzer.

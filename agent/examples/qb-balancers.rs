@@ -31,11 +31,10 @@ fn authority() -> Result<(String, TlsAcceptor)> {
     let issuer = Issuer::from_params(&parameters, &own);
     let chain =
         vec![CertificateParams::new(["127.0.0.1".to_owned()])?.signed_by(&key, &issuer)?.der().clone()];
-    let config =
-        rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()?
-            .with_no_client_auth()
-            .with_single_cert(chain, PrivatePkcs8KeyDer::from(key.serialize_der()).into())?;
+    let config = rustls::ServerConfig::builder_with_provider(qb_link::certificate::provider())
+        .with_safe_default_protocol_versions()?
+        .with_no_client_auth()
+        .with_single_cert(chain, PrivatePkcs8KeyDer::from(key.serialize_der()).into())?;
     Ok((parameters.self_signed(&own)?.pem(), Arc::new(config).into()))
 }
 

@@ -1,6 +1,8 @@
 //! The behaviour of the mesh port, and how its swarm is built. The order of the fields matters:
 //! a connection that an earlier one denies is never shown to a later one.
 
+#![expect(unreachable_code, reason = "libp2p's derive passes on events of type `Infallible`")]
+
 use std::convert::identity;
 use std::error::Error as _;
 use std::io;

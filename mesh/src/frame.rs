@@ -124,7 +124,7 @@ pub(crate) async fn write_bytes<W: AsyncWrite + Unpin>(
 
 /// Writes a frame. Does not flush. Not cancel safe.
 pub(crate) async fn write_frame<W: AsyncWrite + Unpin>(to: &mut W, frame: &Frame) -> Result<(), FrameError> {
-    let head = postcard::to_allocvec(&frame.head).map_err(|_| FrameError::Malformed)?;
+    let head = postcard::to_vec(&frame.head).map_err(|_| FrameError::Malformed)?;
     write_bytes(to, &head, &frame.body).await
 }
 

@@ -306,7 +306,7 @@ impl Mesh {
 
 /// The first frame of every stream that this node opens.
 fn hello(config: &MeshConfig) -> Result<Frame, MeshError> {
-    let body = postcard::to_allocvec(&config.instance).unwrap_or_default();
+    let body = postcard::to_vec(&config.instance).unwrap_or_default();
     if body.is_empty() || body.len() > limits::HELLO_BODY {
         let reason = format!("a host name of {} bytes is too long", config.instance.host.len());
         return Err(MeshError::Setup { part: "hello", reason });

@@ -244,7 +244,7 @@ mod tests {
         /// Says hello as the process with this nonce.
         async fn say(&mut self, head: Head, nonce: u8) {
             let instance = Instance { nonce: [nonce; 16], ..Instance::default() };
-            let body = postcard::to_allocvec(&instance).expect("it encodes").into();
+            let body = postcard::to_vec(&instance).expect("it encodes").into();
             frame::write_frame(&mut self.stream, &Frame { head, body }).await.expect("written");
         }
 

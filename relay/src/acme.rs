@@ -157,12 +157,11 @@ impl HttpClient for Client {
         let client = self.0.clone();
         Box::pin(async move {
             let (head, body) = request.into_parts();
-            let body =
-                body.collect().await.map_err(|error| instant_acme::Error::Other(error.into()))?.to_bytes();
+            let Ok(body) = body.collect().await;
             let sent = client
                 .request(head.method, head.uri.to_string())
                 .headers(head.headers)
-                .body(body)
+                .body(body.to_bytes())
                 .send()
                 .await;
             let response =

@@ -68,7 +68,7 @@ impl Certificate {
 
     /// TLS 1.3 with this certificate.
     pub(crate) fn acceptor(self: &Arc<Self>) -> Result<TlsAcceptor> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = qb_link::certificate::provider();
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])?
             .with_no_client_auth()

@@ -1,6 +1,6 @@
 // An OpenID provider on loopback for tests: `node provider.mjs PACKAGES STATE`. `qb_tests::oidc::Provider` drives it.
 //
-// PACKAGES is the folder into which `.ci/setup oidc` installed oidc-provider. Version 8 is the last that runs on Node.js 18.
+// PACKAGES is the folder into which `.ci/setup oidc` installed oidc-provider.
 // STATE is a folder for the port, the generated keys and the accounts, so that a restart changes nothing. If it holds
 // cert.pem and key.pem, the provider speaks https. Once it listens, it writes its URL to STATE/issuer.
 import { generateKeyPairSync, randomUUID, sign } from "node:crypto";

@@ -101,9 +101,9 @@ impl Binaries {
 pub(crate) fn own_dir() -> Result<PathBuf> {
     let own = std::env::current_exe().context("cannot find this program's own file")?;
     let dir = own.parent().context("this program lies in no directory")?;
-    // Test programs lie one level below.
-    let dir = if dir.ends_with("deps") { dir.parent().unwrap_or(dir) } else { dir };
-    Ok(dir.to_owned())
+    // Test programs lie below it, in `build/PACKAGE/HASH/out`.
+    let build = dir.ancestors().nth(3).filter(|build| dir.ends_with("out") && build.ends_with("build"));
+    Ok(build.and_then(Path::parent).unwrap_or(dir).to_owned())
 }
 
 fn program(dir: &Path, name: &str) -> Result<PathBuf> {

@@ -51,11 +51,10 @@ pub fn enter() {
 
 /// The program that becomes a guarded child: this one, or the one that stands by for tests.
 fn guard() -> Result<PathBuf> {
-    let own = std::env::current_exe().context("cannot find this program's own file")?;
     if ENTERED.load(Ordering::SeqCst) {
-        return Ok(own);
+        return std::env::current_exe().context("cannot find this program's own file");
     }
-    let beside = own.ancestors().skip(1).take(2).map(|dir| dir.join(STAND_BY)).find(|path| path.is_file());
+    let beside = Some(crate::binaries::own_dir()?.join(STAND_BY)).filter(|path| path.is_file());
     beside.with_context(|| format!("{STAND_BY} is missing: cargo build -p qb-tests --bins"))
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, ring, verify_tls13_signature};
+use rustls::crypto::{CryptoProvider, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{
     ClientConfig, ClientConnection, DigitallySignedStruct, Error, ServerConfig, SignatureScheme, StreamOwned,
@@ -59,7 +59,7 @@ impl ServerCertVerifier for Anybody {
 /// # Errors
 /// TLS cannot be set up; whether it comes about shows with the first byte.
 pub fn connect(address: IpAddr, stream: TcpStream) -> Result<TlsStream> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = qb_link::certificate::provider();
     let config = ClientConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
@@ -78,7 +78,7 @@ pub fn in_front(of: SocketAddr, host: &str, certificate: &Path) -> Result<u16> {
     let made = rcgen::generate_simple_self_signed([host.to_owned()])?;
     std::fs::write(certificate, made.cert.pem())?;
     let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
-    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let config = ServerConfig::builder_with_provider(qb_link::certificate::provider())
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
         .with_single_cert(vec![made.cert.der().clone()], key)?;

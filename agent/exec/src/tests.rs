@@ -167,9 +167,9 @@ fn seal_key(n: u8) -> SealKey {
     seal_secret(n).public()
 }
 
-/// `target/debug/qb-stand-in`, beside `target/debug/deps/<this test>`.
+/// `target/debug/qb-stand-in`, above `target/debug/build/qb-exec/HASH/out/<this test>`.
 fn stand_in() -> PathBuf {
-    let path = std::env::current_exe().unwrap().parent().unwrap().parent().unwrap().join("qb-stand-in");
+    let path = std::env::current_exe().unwrap().ancestors().nth(5).unwrap().join("qb-stand-in");
     assert!(path.exists(), "{} is missing: run `cargo test -p qb-exec` without --lib once", path.display());
     path
 }

@@ -75,8 +75,7 @@ impl Auth {
                 _ => return Ok(false),
             },
             Some(Challenge::Bearer { realm, service, scope }) => {
-                let pull =
-                    || Some(format!("repository:{repository}:pull")).filter(|_| !repository.is_empty());
+                let pull = || (!repository.is_empty()).then(|| format!("repository:{repository}:pull"));
                 let scope = scope.or_else(pull);
                 let refused = || {
                     let reason = "the registry does not name an https token endpoint";

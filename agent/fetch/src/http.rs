@@ -184,6 +184,7 @@ fn tls(mut roots: RootCertStore, files: &[PathBuf]) -> Result<ClientConfig, Fetc
             return Err(error("it holds no certificate".to_owned()));
         }
     }
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange: see docs/limits.md")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

@@ -20,7 +20,7 @@ use crate::site::records;
 
 /// A record in the form of the export: base64 of postcard.
 pub fn encode(record: &AuditRecord) -> String {
-    STANDARD.encode(postcard::to_stdvec(record).unwrap_or_default())
+    STANDARD.encode(postcard::to_vec(record).unwrap_or_default())
 }
 
 /// Whether a client can derive settings and clusters from the audit alone: no record with an effect was deleted, the site was

@@ -139,8 +139,9 @@ async fn applied(
     digest: &Digest,
     answer: &[u8],
 ) -> Result<IntentView, Problem> {
-    let applied: Applied = postcard::from_bytes(answer)
-        .map_err(|e| Problem::internal(&format!("cannot read the outcome: {e}")))?;
+    let applied: Applied = postcard::from_bytes(answer).map_err(|e| {
+        Problem::internal(&format!("cannot read the outcome: {}", qb_model::wire::describe(&e)))
+    })?;
     match applied {
         Applied::Intent { outcome, index, .. } => {
             node.wait_state(CATCH_UP, |s| s.chain_head().0 >= index).await;

@@ -44,7 +44,7 @@ impl ResolvesServerCert for Certificates {
 /// # Errors
 /// No certificate can be made, or the configured one cannot be used.
 pub fn config(node: &Node) -> Result<Arc<rustls::ServerConfig>> {
-    let (config, provider) = (&node.config, Arc::new(rustls::crypto::ring::default_provider()));
+    let (config, provider) = (&node.config, qb_link::certificate::provider());
     let made_for = format!("{} {} {}", node.enrolment.site, node.id(), config.address);
     let usable = |own: DoorCertificate| {
         CertifiedKey::from_der(

@@ -64,9 +64,9 @@ impl Admission {
     pub fn update(&self, change: impl FnOnce(&mut Membership)) -> Result<(), FileError> {
         let mut held = self.record.lock();
         let record = Arc::make_mut(&mut held);
-        let before = postcard::to_stdvec(&*record).unwrap_or_default();
+        let before = postcard::to_vec(&*record).unwrap_or_default();
         change(record);
-        if postcard::to_stdvec(&*record).unwrap_or_default() != before {
+        if postcard::to_vec(&*record).unwrap_or_default() != before {
             record.write(&self.path)?;
         }
         Ok(())

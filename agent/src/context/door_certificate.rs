@@ -34,7 +34,7 @@ impl DoorCertificate {
     /// # Errors
     /// The file cannot be written.
     pub fn save(&self, state: &Path) -> anyhow::Result<()> {
-        Ok(files::write_atomic(&state.join(FILE), &postcard::to_stdvec(self)?, 0o600)?)
+        Ok(files::write_atomic(&state.join(FILE), &postcard::to_vec(self)?, 0o600)?)
     }
 
     /// Its SHA-256, as browsers show it.

@@ -244,7 +244,7 @@ impl Epochs {
     }
 
     fn write(&self, file: &EpochFile) -> Result<(), FileError> {
-        let bytes = postcard::to_stdvec(file).unwrap_or_default();
+        let bytes = postcard::to_vec(file).unwrap_or_default();
         files::write_atomic(&self.state.join(FILE), &bytes, 0o600)
     }
 

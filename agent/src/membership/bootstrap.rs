@@ -179,7 +179,9 @@ async fn submit(node: &Node, proposer: &Proposer, intent: &Intent, key: &SecretK
         return Ok(());
     }
     let applied = match proposer.submit(&Propose::Intent(envelope), DEADLINE).await {
-        ProposeAnswer::Applied(bytes) => postcard::from_bytes(&bytes)?,
+        ProposeAnswer::Applied(bytes) => {
+            postcard::from_bytes(&bytes).map_err(qb_model::wire::WireError::from)?
+        }
         ProposeAnswer::Refused { text, .. }
         | ProposeAnswer::Held(text)
         | ProposeAnswer::Unavailable(text) => {

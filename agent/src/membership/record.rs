@@ -62,7 +62,7 @@ impl Membership {
 
     /// Writes the file.
     pub fn write(&self, path: &Path) -> Result<(), FileError> {
-        let bytes = postcard::to_stdvec(self).unwrap_or_default();
+        let bytes = postcard::to_vec(self).unwrap_or_default();
         files::write_atomic(path, &bytes, 0o600)
     }
 

@@ -102,7 +102,7 @@ pub async fn run(
     shown: watch::Sender<Option<Vec<Measure>>>,
 ) {
     let (mut sources, mut clock) = (sources(node.clone()), None::<Measure>);
-    for turn in 0_u32.. {
+    for turn in (0..CLOCK_EVERY).cycle() {
         node.next_round(qb_exec::scaled(MEASURE_EVERY)).await;
         let mut all = measure(&mut sources, SOURCE_DEADLINE).await;
         for Source { name, .. } in sources.iter().filter(|source| source.missed_rounds == 2) {
@@ -110,7 +110,7 @@ pub async fn run(
             tracing::warn!("{text}");
             node.events.publish(node.site_now(), "node", node.facts().host.as_str(), text);
         }
-        if turn % CLOCK_EVERY == 0 || clock.as_ref().is_some_and(|clock| clock.value > 0) {
+        if turn == 0 || clock.as_ref().is_some_and(|clock| clock.value > 0) {
             let offsets =
                 futures::future::join_all(node.voters().into_iter().map(|voter| ahead_of(&node, voter)))
                     .await;

@@ -64,7 +64,7 @@ impl NodeCommands {
             sequence: self.sent.fetch_add(1, Ordering::Relaxed) + 1,
             assignment,
             stage,
-            result: postcard::to_stdvec(result).map_err(|e| e.to_string())?,
+            result: postcard::to_vec(result).map_err(|e| e.to_string())?,
         };
         let bytes = command.sign(&node.identity.key).to_bytes();
         match self.proposer.submit(&Propose::Node(bytes), DEADLINE).await {

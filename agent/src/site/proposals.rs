@@ -165,7 +165,7 @@ fn earlier_outcome(answer: ProposeAnswer, unknown: bool) -> ProposeAnswer {
     match postcard::from_bytes(bytes) {
         Ok(Applied::Intent { digest, outcome: Outcome::Duplicate { first, index }, .. }) => {
             let applied = Applied::Intent { digest, outcome: *first, index };
-            ProposeAnswer::Applied(postcard::to_stdvec(&applied).unwrap_or_default())
+            ProposeAnswer::Applied(postcard::to_vec(&applied).unwrap_or_default())
         }
         _ => answer,
     }

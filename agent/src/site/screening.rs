@@ -265,7 +265,7 @@ impl Proposer {
             }
             Err(reason) => Applied::Token { outcome: Outcome::Rejected(reason), index: 0 },
         };
-        ProposeAnswer::Applied(postcard::to_stdvec(&applied).unwrap_or_default())
+        ProposeAnswer::Applied(postcard::to_vec(&applied).unwrap_or_default())
     }
 
     /// Checks a replacement of all owners by recovery keys. It does not enter the log if those keys have not
@@ -376,7 +376,7 @@ fn was_rejected(answer: &ProposeAnswer) -> bool {
 
 pub(super) fn answered(digest: Digest, outcome: Outcome, index: u64) -> ProposeAnswer {
     let applied = Applied::Intent { digest, outcome, index };
-    ProposeAnswer::Applied(postcard::to_stdvec(&applied).unwrap_or_default())
+    ProposeAnswer::Applied(postcard::to_vec(&applied).unwrap_or_default())
 }
 
 pub(crate) fn disk_full(node: &Node) -> bool {

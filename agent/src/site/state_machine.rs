@@ -105,7 +105,7 @@ impl Machine for SiteMachine {
             tracing::info!(index, kind, cluster, intent, "{}", log_line(&event.subject, &event.text));
             self.with.events.publish(event.at, event.kind, &event.subject, event.text);
         }
-        postcard::to_stdvec(&applied).map_err(|e| MachineError(format!("outcome: {e}")))
+        postcard::to_vec(&applied).map_err(|e| MachineError(format!("outcome: {e}")))
     }
 
     fn snapshot(&self) -> Vec<u8> {

@@ -107,7 +107,7 @@ pub(crate) fn machine_tls() -> Result<Arc<ClientConfig>, rustls::Error> {
         OuterTls::Roots(roots) => roots,
         OuterTls::Spki(_) | OuterTls::Any => Arc::new(rustls::RootCertStore::empty()),
     };
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = qb_link::certificate::provider();
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     Ok(Arc::new(config.with_root_certificates(roots).with_no_client_auth()))
 }

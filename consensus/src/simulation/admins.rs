@@ -134,7 +134,7 @@ async fn at_leader(world: &World, leader: &Process, envelope: &[u8]) -> Option<R
 /// Orders one thing after another. `first` sets the numbers of its intents apart.
 pub(super) async fn write(world: Arc<World>, first: u64) {
     let mut sent: Vec<Vec<u8>> = Vec::new();
-    for number in first.. {
+    for number in first..u64::MAX {
         sleep(chance::between(Duration::from_millis(20), Duration::from_millis(600))).await;
         let Some(door) = door(&world) else { continue };
         let state = door.state.borrow().clone();

@@ -115,7 +115,7 @@ async fn slow_disk() -> Result<String, String> {
     let writer = tokio::spawn({
         let world = world.clone();
         async move {
-            for number in 1_000.. {
+            for number in 1_000..u64::MAX {
                 admins::label(&world, number).await;
             }
         }

@@ -42,7 +42,7 @@ impl Machine for Replica {
         if !self.over.is_cancelled() {
             self.world.observe(|seen| seen.applied(&self.node, index, command, &self.state, &applied));
         }
-        postcard::to_stdvec(&applied).map_err(refused)
+        postcard::to_vec(&applied).map_err(refused)
     }
 
     fn snapshot(&self) -> Vec<u8> {

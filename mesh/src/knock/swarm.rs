@@ -1,5 +1,7 @@
 //! The loop of the knock swarm: accepts one conversation of each stranger, and knocks at other nodes.
 
+#![expect(unreachable_code, reason = "libp2p's derive passes on events of type `Infallible`")]
+
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -77,10 +77,8 @@ impl Value {
         let ended = data.iter().filter(|b| **b == 0).count();
         let mut text = || std::str::from_utf8(texts.next()?).ok().map(str::to_owned);
         Some(match kind {
-            3 => Value::Int16(bytes(2)?.chunks_exact(2).map(|c| u16::from_be_bytes([c[0], c[1]])).collect()),
-            4 => Value::Int32(
-                bytes(4)?.chunks_exact(4).map(|c| u32::from_be_bytes([c[0], c[1], c[2], c[3]])).collect(),
-            ),
+            3 => Value::Int16(bytes(2)?.as_chunks().0.iter().copied().map(u16::from_be_bytes).collect()),
+            4 => Value::Int32(bytes(4)?.as_chunks().0.iter().copied().map(u32::from_be_bytes).collect()),
             6 | 8 | 9 if count > ended => return None,
             6 if count == 1 => Value::Text(text()?),
             8 => Value::Texts((0..count).map(|_| text()).collect::<Option<_>>()?),
@@ -104,7 +102,7 @@ fn entry(tag: u32, kind: u32, offset: u32, count: u32) -> [u8; ENTRY] {
 /// Whether the header at the start of these bytes has a tag in its index, whoever wrote it.
 pub(crate) fn lists(bytes: &[u8], tag: u32) -> bool {
     let entries = bytes.get(8..).and_then(<[u8]>::first_chunk).map_or(0, |count| u32::from_be_bytes(*count));
-    let index = bytes.get(PROLOGUE..).unwrap_or_default().chunks_exact(ENTRY);
+    let index = bytes.get(PROLOGUE..).unwrap_or_default().as_chunks::<ENTRY>().0.iter();
     index.take(limits::HEADER_TAGS.min(entries as usize)).any(|entry| entry.starts_with(&tag.to_be_bytes()))
 }
 

@@ -12,6 +12,12 @@ use rustls::sign::CertifiedKey;
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
+/// The cryptography of qb's TLS connections.
+#[expect(deprecated, reason = "ring has no post-quantum key exchange: see docs/limits.md")]
+pub fn provider() -> Arc<rustls::crypto::CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
 /// Looks at both files for each handshake, which costs much less than the handshake. While they do not fit together, as
 /// in the middle of a renewal, the last pair that did is used.
 #[derive(Debug)]
@@ -51,13 +57,9 @@ fn parse(paths: &[PathBuf; 2], contents: &Contents) -> io::Result<Arc<CertifiedK
         .ok()
         .filter(|all| !all.is_empty());
     let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| lacks("key without a passphrase", &paths[1]))?;
-    CertifiedKey::from_der(
-        chain.ok_or_else(|| lacks("certificate", &paths[0]))?,
-        key,
-        &rustls::crypto::ring::default_provider(),
-    )
-    .map(Arc::new)
-    .map_err(|e| io::Error::other(format!("the certificate does not match the key: {e}")))
+    CertifiedKey::from_der(chain.ok_or_else(|| lacks("certificate", &paths[0]))?, key, &provider())
+        .map(Arc::new)
+        .map_err(|e| io::Error::other(format!("the certificate does not match the key: {e}")))
 }
 
 impl CertificateFiles {

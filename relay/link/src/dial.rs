@@ -7,7 +7,7 @@ use std::sync::Arc;
 use qb_model::Digest;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{
@@ -291,7 +291,7 @@ pub fn explained(error: &dyn std::fmt::Display) -> String {
 }
 
 fn client_config(outer: &OuterTls) -> Result<ClientConfig, TlsError> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = crate::certificate::provider();
     let webpki = match outer {
         OuterTls::Roots(roots) => {
             let built = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone()).build();

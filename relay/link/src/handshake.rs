@@ -403,7 +403,7 @@ pub(crate) async fn read<S: AsyncRead + Unpin>(io: &mut S, max: usize) -> Result
 
 pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     // Serializing into memory fails for no type of this module.
-    postcard::to_stdvec(value).unwrap_or_default()
+    postcard::to_vec(value).unwrap_or_default()
 }
 
 pub(crate) fn decode<'a, T: Deserialize<'a> + Serialize>(

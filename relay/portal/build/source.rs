@@ -31,8 +31,8 @@ pub(crate) enum Source {
 
 const NOT_BUILT: &str = "the web portal's pages are not built, so programs will have none: run `just web`, \
     or set QB_WITHOUT_PAGES=1 if that is intended";
-const NO_NPM: &str = "the web portal's pages are built with Node.js 18 or newer, and `npm` was not found. \
-    Install it (Debian, Ubuntu: apt-get install nodejs npm) and repeat the command, \
+const NO_NPM: &str = "the web portal's pages are built with Node.js 26 or newer, and `npm` was not found. \
+    Install it from https://nodejs.org and repeat the command, \
     or set QB_WITHOUT_PAGES=1 to install the program without the portal";
 
 /// Decides where the pages come from.

@@ -250,7 +250,7 @@ async fn store_results(relay: &Relay, fleet: &LiveFleet, results: &[SignedBytes]
     let mut stored = BTreeSet::new();
     for signed in results.iter().take(RESULTS_SITE) {
         if let Some(expires) = needed_until(fleet, signed).filter(|_| stored.insert(&signed.body)) {
-            relay.store.add_result(fleet.id, postcard::to_stdvec(signed)?, expires).await?;
+            relay.store.add_result(fleet.id, postcard::to_vec(signed)?, expires).await?;
             relay.fleets.changed.notify_one();
             relay.instance.iter().for_each(|instance| instance.tell(Note::Fleets));
         }

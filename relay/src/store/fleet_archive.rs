@@ -35,7 +35,7 @@ impl LiveEntries {
         Self {
             fleet: log.id(),
             head: (log.head().seq, log.head().digest),
-            numbers: postcard::to_stdvec(&numbers).unwrap_or_default(),
+            numbers: postcard::to_vec(&numbers).unwrap_or_default(),
             bytes: log.entries().iter().map(|signed| signed.to_bytes().len() as u64).sum(),
             roots: log.entries().iter().filter_map(|signed| signed.order()?.parts).collect(),
         }

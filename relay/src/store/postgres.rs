@@ -82,8 +82,7 @@ impl Server {
         } else if config.get_ssl_mode() != SslMode::Disable {
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         }
-        let tls =
-            rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let tls = rustls::ClientConfig::builder_with_provider(qb_link::certificate::provider());
         let tls =
             tls.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth();
         let hosts = Hosts::new(config, MakeRustlsConnect::new(tls))?;

@@ -204,7 +204,7 @@ mod tests {
                         "{steps}"
                     );
                 }
-                for digest in [b'1', b'2', b'3'].map(|number| Digest([number; 32])) {
+                for digest in b"123".map(|number| Digest([number; 32])) {
                     assert_eq!(
                         store.item(&scope, digest).await.unwrap(),
                         plain.item(&scope, digest).await.unwrap(),

@@ -55,7 +55,7 @@ pub(crate) struct Source {
 }
 
 fn checksum(source: Source, level: u32, people: Option<[u8; 32]>, state: &[u8]) -> [u8; 32] {
-    let header = postcard::to_stdvec(&(source, level, people)).unwrap_or_default();
+    let header = postcard::to_vec(&(source, level, people)).unwrap_or_default();
     Sha256::new().chain_update(DOMAIN).chain_update(header).chain_update(state).finalize().into()
 }
 

@@ -146,7 +146,7 @@ pub(super) fn put(db: &mut Db<'_>, site: SiteId, from: usize, log: &[TrustEntry]
     }
     for (at, entry) in own.into_iter().filter(|(at, _)| *at >= from) {
         // Serializing into memory fails for no type of the model.
-        let bytes = postcard::to_stdvec(entry).unwrap_or_default();
+        let bytes = postcard::to_vec(entry).unwrap_or_default();
         let sql = "INSERT INTO trust (site, seq, entry) VALUES (?1, ?2, ?3)
                    ON CONFLICT (site, seq) DO UPDATE SET entry = ?3 WHERE trust.entry = ?3";
         if db.execute(sql, values![site, at, &bytes])? == 0 {

@@ -204,7 +204,7 @@ impl Source for Door {
             seal_key: seal.sign(&own),
             machine: Digest([4; 32]),
             host: FakeSite::host(self.number),
-            facts: postcard::to_stdvec(&views::facts(self.number)).unwrap(),
+            facts: postcard::to_vec(&views::facts(self.number)).unwrap(),
             agent_version: "0.1.0".into(),
             addresses: vec![],
             token_use: None,

@@ -96,8 +96,7 @@ impl Client {
     pub(crate) fn with_root(self, root: rustls::pki_types::CertificateDer<'static>) -> Self {
         let mut roots = rustls::RootCertStore::empty();
         roots.add(root).unwrap();
-        let config =
-            rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let config = rustls::ClientConfig::builder_with_provider(qb_link::certificate::provider());
         let config = config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
         Self { tls: Some(Arc::new(config.with_no_client_auth()).into()), ..self }
     }

@@ -123,7 +123,7 @@ async fn versions_cannot_be_edited_and_must_meet() {
         let (agent, relay) = meet(Ends { offers: &[1, 2], speaks: &[1, 2, 3], ..good() }, |at, bytes| {
             if at == 0 {
                 let preface = Preface { host: "relay.example".into(), versions: edited.clone() };
-                *bytes = postcard::to_stdvec(&preface).unwrap();
+                *bytes = postcard::to_vec(&preface).unwrap();
             }
         })
         .await;
@@ -145,7 +145,7 @@ async fn a_wrong_host_or_another_relay_is_refused() {
     let (agent, relay) = meet(Ends { host: "other.example", ..good() }, |at, bytes| {
         if at == 0 {
             let preface = Preface { host: "relay.example".into(), versions: vec![1] };
-            *bytes = postcard::to_stdvec(&preface).unwrap();
+            *bytes = postcard::to_vec(&preface).unwrap();
         }
     })
     .await;
@@ -249,7 +249,7 @@ async fn send_hello(named: &StaticKey, own: &StaticKey, relay: PublicKey) -> Res
     let by_hand = async {
         let mut noise = own.initiator(&preface().prologue()).unwrap();
         let mut out = vec![0; 1024];
-        send(&mut io, &postcard::to_stdvec(&preface()).unwrap()).await;
+        send(&mut io, &postcard::to_vec(&preface()).unwrap()).await;
         let length = noise.write_message(&[], &mut out).unwrap();
         send(&mut io, &out[..length]).await;
         let message = receive(&mut io).await;

@@ -135,7 +135,7 @@ async fn a_push_that_lies_about_its_length_or_content_ends_the_link() {
     assert_eq!(by_hand(&world, &site, 101, &u32::MAX.to_be_bytes()).await, "broken");
     assert_eq!(by_hand(&world, &site, 101, &[0, 0, 0, 2, 99, 99]).await, "broken");
     // A node that is on no roster may not speak as one.
-    let changed = postcard::to_stdvec(&push::Push::Changed).unwrap();
+    let changed = postcard::to_vec(&push::Push::Changed).unwrap();
     let mut message = (changed.len() as u32).to_be_bytes().to_vec();
     message.extend(changed);
     assert_eq!(by_hand(&world, &site, 150, &message).await, "unproven");

@@ -119,7 +119,7 @@ impl Replica {
             sequence: machine.sent,
             assignment: Digest([0; 32]),
             stage: 0,
-            result: postcard::to_stdvec(result)?,
+            result: postcard::to_vec(result)?,
         };
         let signed = command.sign(&*machine.key.secret).to_bytes();
         self.apply(&Command::Node(signed)).context("a machine's command")

@@ -117,11 +117,8 @@ fn absolute(dir: &Path) -> Result<PathBuf> {
 
 /// Where cargo builds: the directory of this program's profile lies there, wherever it is run.
 fn target() -> Result<PathBuf> {
-    let own = std::env::current_exe().context("cannot find this program's own file")?;
-    // Test programs lie one level below.
-    let profile = own.ancestors().skip(1).find(|dir| !dir.ends_with("deps"));
-    let target = profile.and_then(Path::parent);
-    Ok(target.context("this program lies in no directory of cargo's")?.to_owned())
+    let profile = crate::binaries::own_dir()?;
+    Ok(profile.parent().context("this program lies in no directory of cargo's")?.to_owned())
 }
 
 #[cfg(test)]

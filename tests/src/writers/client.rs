@@ -79,11 +79,10 @@ impl Credentials {
         }
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&self.certificate).collect();
         let key = PrivateKeyDer::from_pem_slice(&self.key).ok().context("the key is no PEM")?;
-        let mut config =
-            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-                .with_safe_default_protocol_versions()?
-                .with_root_certificates(roots)
-                .with_client_auth_cert(chain.context("the certificate is no PEM")?, key)?;
+        let mut config = ClientConfig::builder_with_provider(qb_link::certificate::provider())
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots)
+            .with_client_auth_cert(chain.context("the certificate is no PEM")?, key)?;
         config.alpn_protocols = match connections {
             Connections::One => vec![b"h2".to_vec()],
             Connections::Each => vec![b"http/1.1".to_vec()],

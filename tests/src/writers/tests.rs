@@ -61,7 +61,7 @@ fn certificates() -> (Credentials, TlsAcceptor) {
     let (certificate, client_key) = pem(&CertificateParams::default(), &issuer);
     let mut roots = RootCertStore::empty();
     roots.add(authority.der().clone()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = qb_link::certificate::provider();
     let clients =
         WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone()).build().unwrap();
     let mut config = rustls::ServerConfig::builder_with_provider(provider)

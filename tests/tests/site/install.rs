@@ -20,7 +20,7 @@ fn pages_come_from_where_they_can() {
     let copy = Situation { cargos_copy: true, ..found };
     assert_eq!(decide(Situation { npm: true, ..copy }), Source::Npm);
     assert_eq!(decide(Situation { declined: true, ..copy }), Source::Declined);
-    assert!(matches!(decide(copy), Source::Fail(text) if text.contains("apt-get install nodejs npm")));
+    assert!(matches!(decide(copy), Source::Fail(text) if text.contains("https://nodejs.org")));
 }
 
 /// The whole programs take minutes to compile, so this one has the portal's build script and pages and nothing else.
@@ -62,7 +62,7 @@ fn a_program_from_a_repository_has_its_pages() {
     let path = format!("{}:{}", broken.display(), std::env::var("PATH").expect("a PATH"));
     let refused = install(dir.path()).env("PATH", &path).output().expect("cargo");
     let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(!refused.status.success() && said.contains("apt-get install nodejs npm"), "{said}");
+    assert!(!refused.status.success() && said.contains("https://nodejs.org"), "{said}");
 
     run(install(dir.path()).env("PATH", &path).env("QB_WITHOUT_PAGES", "1"));
     assert_eq!(pages(dir.path()), "", "whoever wants no pages needs no npm");
@@ -83,17 +83,28 @@ fn a_package_that_cannot_be_installed_is_explained() {
         std::fs::write(&path, format!("#!/bin/sh\n{text}\n")).expect("a program");
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).expect("it can be started");
     };
-    // An administrator whose Node.js is too old, and whose Debian has no other.
+    // An administrator whose Node.js is too old, and whose Debian has no restic.
+    for tool in ["cat", "dirname", "env", "flock", "mkdir", "mktemp", "rm", "sed"] {
+        std::os::unix::fs::symlink(Path::new("/usr/bin").join(tool), dir.path().join(tool)).expect("a link");
+    }
+    script("cargo", "exit 1");
+    script("python3", "exit 1");
     script("id", "echo 0");
-    script("node", "echo v12.0.0");
+    script("node", "echo v24.0.0");
     script("npm", "exit 1");
-    script("apt-get", "echo 'E: Unable to locate package nodejs' >&2; exit 100");
-    let path = format!("{}:{}", dir.path().display(), std::env::var("PATH").expect("a PATH"));
-    let setup =
-        Command::new(root().join(".ci/setup")).arg("node").env("PATH", path).output().expect("it starts");
-    let said = String::from_utf8_lossy(&setup.stderr);
-    assert!(!setup.status.success() && said.contains("E: Unable to locate package nodejs"), "{said}");
-    assert!(said.contains("apt-get install -y nodejs npm"), "{said}");
+    script("apt-get", "echo 'E: Unable to locate package restic' >&2; exit 100");
+    for (part, words) in [
+        ("restic", ["E: Unable to locate package restic", "apt-get install -y restic"]),
+        ("node", ["Node.js 26", "https://nodejs.org"]),
+    ] {
+        let setup = Command::new(root().join(".ci/setup"))
+            .arg(part)
+            .env("PATH", dir.path())
+            .output()
+            .expect("it starts");
+        let said = String::from_utf8_lossy(&setup.stderr);
+        assert!(!setup.status.success() && words.iter().all(|word| said.contains(word)), "{said}");
+    }
 }
 
 /// `cargo install` of the repository, with every folder of its own below `dir`.

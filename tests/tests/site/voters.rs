@@ -97,7 +97,7 @@ impl Shop {
             signers = set;
         }
         let chain: StoredChain = (1, founding, links, proof.roster.clone());
-        let bytes = postcard::to_stdvec(&chain)?;
+        let bytes = postcard::to_vec(&chain)?;
         Ok(self.site.agents.iter().try_for_each(|agent| fs::write(agent.state.join("voters"), &bytes))?)
     }
 

@@ -1,6 +1,5 @@
 //! The client with which `qb` itself reads a cluster's API.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use qb_fetch::reqwest::{Client, redirect};
@@ -23,7 +22,7 @@ pub(crate) fn client(credential: &Credential) -> anyhow::Result<Client> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates(&credential.authority)?);
     let key = PrivateKeyDer::from_pem_slice(credential.key.as_bytes())?;
-    let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    let tls = ClientConfig::builder_with_provider(qb_link::certificate::provider())
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_client_auth_cert(certificates(&credential.certificate)?, key)?;

@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -44,10 +43,12 @@ fn load([chain, key]: &[PathBuf; 2]) -> Result<Arc<CertifiedKey>, CliError> {
     let text = Zeroizing::new(files::read_text(key, FILE_BYTES)?);
     let secret =
         PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| lacks(key, "unencrypted private key"))?;
-    CertifiedKey::from_der(certificates, secret, &default_provider()).map(Arc::new).map_err(|error| {
-        CliError::usage(format!("{} cannot be used with {}: {error}.", key.display(), chain.display()))
-            .remedy("give the key of the first certificate in that file")
-    })
+    CertifiedKey::from_der(certificates, secret, &qb_link::certificate::provider()).map(Arc::new).map_err(
+        |error| {
+            CliError::usage(format!("{} cannot be used with {}: {error}.", key.display(), chain.display()))
+                .remedy("give the key of the first certificate in that file")
+        },
+    )
 }
 
 impl ResolvesServerCert for Renewed {
@@ -73,7 +74,7 @@ impl ResolvesServerCert for Renewed {
 pub fn acceptor(chain: &Path, key: &Path, out: &Out) -> Result<TlsAcceptor, CliError> {
     let paths = [chain.to_owned(), key.to_owned()];
     let loaded = Mutex::new((times(&paths), load(&paths)?));
-    let config = rustls::ServerConfig::builder_with_provider(Arc::new(default_provider()))
+    let config = rustls::ServerConfig::builder_with_provider(qb_link::certificate::provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| CliError::failed(format!("Cannot set up TLS: {error}.")))?
         .with_no_client_auth()

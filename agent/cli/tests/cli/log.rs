@@ -58,7 +58,7 @@ pub(crate) fn audit_view(r: &qb_model::chain::AuditRecord) -> AuditView {
         outcome: String::new(),
         digest: r.digest,
         head: r.head,
-        record: STANDARD.encode(postcard::to_stdvec(r).unwrap()),
+        record: STANDARD.encode(postcard::to_vec(r).unwrap()),
     }
 }
 

@@ -9,7 +9,8 @@ use qb_cli::door::RelayUrl;
 
 #[test]
 fn only_relays_elsewhere_are_reached_through_a_proxy() {
-    let proxies = Matcher::builder().https("http://me:pw@proxy:3128").no("inside.example,10.0.0.0/8").build();
+    let proxies =
+        Matcher::builder().https("http://me:pw@proxy:3128").no("inside.example,10.0.0.0/8").build_lossy();
     for (url, is_used) in [
         ("https://relay.example", true),
         ("https://relay.example:8480", true),
@@ -23,7 +24,7 @@ fn only_relays_elsewhere_are_reached_through_a_proxy() {
         let url: RelayUrl = url.parse().unwrap();
         assert_eq!(choose(&url, &proxies).is_some(), is_used, "{url}");
     }
-    assert!(choose(&"https://relay.example".parse().unwrap(), &Matcher::builder().build()).is_none());
+    assert!(choose(&"https://relay.example".parse().unwrap(), &Matcher::builder().build_lossy()).is_none());
 }
 
 /// A proxy that wants a login and serves one request; behind it is an echo of one byte.
@@ -51,7 +52,7 @@ async fn a_proxy_is_asked_to_connect_with_its_login() {
     let url: RelayUrl = "https://relay.example".parse().unwrap();
     for (login, is_let_in) in [("me:secret@", true), ("", false)] {
         let (port, asked) = proxy().await;
-        let proxies = Matcher::builder().https(format!("http://{login}127.0.0.1:{port}")).build();
+        let proxies = Matcher::builder().https(format!("http://{login}127.0.0.1:{port}")).build_lossy();
         let (proxy, to) = choose(&url, &proxies).unwrap();
         let stream = connect(&proxy, to).await;
         match stream {
@@ -68,7 +69,7 @@ async fn a_proxy_is_asked_to_connect_with_its_login() {
 
 #[tokio::test]
 async fn other_kinds_of_proxies_are_refused_without_their_login() {
-    let proxies = Matcher::builder().https("socks5://me:secret@proxy:1080").build();
+    let proxies = Matcher::builder().https("socks5://me:secret@proxy:1080").build_lossy();
     let (proxy, to) = choose(&"https://relay.example".parse().unwrap(), &proxies).unwrap();
     let error = connect(&proxy, to).await.unwrap_err();
     assert!(error.contains("http://proxy:1080") && !error.contains("secret"), "{error}");

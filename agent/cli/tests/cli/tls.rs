@@ -58,7 +58,7 @@ fn serve(runtime: &tokio::runtime::Runtime, site: Arc<FakeSite>, certificate: Ma
     let door = format!("https://{host}");
     let access = Access::Network { origins: vec![door.clone()], hosts: vec![host] };
     let router = qb_portal::api(site, DoorConfig { access, server_key: certificate.node.public_key() });
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = qb_link::certificate::provider();
     let key = rustls::pki_types::PrivateKeyDer::try_from(certificate.key.serialize_der()).unwrap();
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

@@ -161,7 +161,7 @@ impl ServerCertVerifier for Verifier {
 /// # Errors
 /// The TLS library does not support TLS 1.3.
 pub fn config(site: SiteId, door: &str, memory: Memory) -> Result<(Arc<ClientConfig>, Arc<Proof>), Error> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = qb_link::certificate::provider();
     let proof = Arc::new(Proof::default());
     let verifier =
         Verifier { provider: provider.clone(), site, door: door.to_owned(), memory, proof: proof.clone() };

@@ -23,7 +23,7 @@ pub fn config() -> Result<Arc<ClientConfig>, String> {
             "this computer has no CA certificates: install ca-certificates, or set SSL_CERT_FILE".into()
         );
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = qb_link::certificate::provider();
     let config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(|e| e.to_string())?;

@@ -5,18 +5,20 @@ mod messages;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
-use futures::TryStreamExt as _;
+use futures::{Stream, TryStreamExt as _};
 use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::address::AddressAttribute;
-use rtnetlink::packet_route::neighbour::{
-    NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState,
-};
+use rtnetlink::packet_route::neighbour::{NeighbourMessage, NeighbourState};
 use rtnetlink::packet_route::route::RouteMessage;
-use rtnetlink::{AddressMessageBuilder, Error, Handle, LinkMessageBuilder, LinkUnspec};
-use tokio::task::JoinHandle;
+use rtnetlink::{Error, Handle, LinkUnspec, NeighbourMessageBuilder};
+use rustix::io::Errno;
+use tokio::task::AbortHandle;
 
 use crate::network::plan::{Actual, BRIDGE, Change, DEVICE, LINK_LOCAL, LinkState, Overlay, Subnet, Vxlan};
-use messages::{destination, device, hardware, link, link_local_block, on_link, route};
+use messages::{destination, device, forward, hardware, link, link_local_block, on_link, route};
+
+/// How often a list is asked for while the kernel reports that it changed meanwhile, as it does when pods start or stop.
+const DUMP_ATTEMPTS: u32 = 20;
 
 /// Why the kernel's network cannot be read or changed.
 #[derive(Debug, thiserror::Error)]
@@ -63,7 +65,7 @@ pub(crate) struct Route {
 /// A netlink connection. It belongs to the network namespace of the thread that made it.
 pub(crate) struct Kernel {
     handle: Handle,
-    task: JoinHandle<()>,
+    task: AbortHandle,
 }
 
 impl Drop for Kernel {
@@ -77,23 +79,34 @@ fn refused<T>(doing: impl Into<String>) -> impl FnOnce(Error) -> Result<T, Kerne
     move |source| Err(KernelError::Refused { doing: doing.into(), source })
 }
 
+/// Collects a list of the kernel, and begins again if it changed while it was read.
+async fn dump<T, S: Stream<Item = Result<T, Error>>>(ask: impl Fn() -> S) -> Result<Vec<T>, Error> {
+    for _ in 1..DUMP_ATTEMPTS {
+        match ask().try_collect().await {
+            Err(Error::IncompleteDump) => {}
+            ended => return ended,
+        }
+    }
+    ask().try_collect().await
+}
+
 impl Kernel {
     /// Connects. Must be called inside a runtime.
     pub(crate) fn connect() -> Result<Self, KernelError> {
         let (connection, handle, _) = rtnetlink::new_connection().map_err(KernelError::Socket)?;
-        Ok(Self { handle, task: tokio::spawn(connection) })
+        Ok(Self { handle, task: tokio::spawn(connection).abort_handle() })
     }
 
     /// All links.
     pub(crate) async fn links(&self) -> Result<Vec<Link>, KernelError> {
-        let links = self.handle.link().get().execute().try_collect::<Vec<_>>().await;
+        let links = dump(|| self.handle.link().dump().execute()).await;
         let links = links.or_else(refused("list links"))?;
         Ok(links.into_iter().map(link).collect())
     }
 
     /// All addresses with the index of their link.
     pub(crate) async fn addresses(&self) -> Result<Vec<(u32, IpAddr, u8)>, KernelError> {
-        let all = self.handle.address().get().execute().try_collect::<Vec<_>>().await;
+        let all = dump(|| self.handle.address().dump().execute()).await;
         let all = all.or_else(refused("list addresses"))?;
         let one = |message: rtnetlink::packet_route::address::AddressMessage| {
             let find = |local: bool| {
@@ -121,7 +134,7 @@ impl Kernel {
             let Some(Route { to: (to, bits), .. }) = route(&message).filter(&is_chosen) else { continue };
             match self.handle.route().del(message).execute().await {
                 // It vanished with its link.
-                Err(Error::NetlinkError(e)) if e.raw_code() == -rustix::io::Errno::SRCH.raw_os_error() => {}
+                Err(Error::NetlinkError(e)) if Errno::from_io_error(&e.to_io()) == Some(Errno::SRCH) => {}
                 ended => ended.or_else(refused(format!("remove the route to {to}/{bits}")))?,
             }
         }
@@ -144,9 +157,7 @@ impl Kernel {
     async fn route_messages(&self) -> Result<Vec<RouteMessage>, KernelError> {
         let mut routes = Vec::new();
         for family in [AddressFamily::Inet, AddressFamily::Inet6] {
-            let mut asked = RouteMessage::default();
-            asked.header.address_family = family;
-            let all = self.handle.route().get(asked).execute().try_collect::<Vec<_>>().await;
+            let all = dump(|| self.handle.route().dump().match_family(family).execute()).await;
             routes.extend(all.or_else(refused("list routes"))?);
         }
         Ok(routes)
@@ -217,8 +228,8 @@ impl Kernel {
         family: AddressFamily,
         device: u32,
     ) -> Result<Vec<NeighbourMessage>, KernelError> {
-        let asked = self.handle.neighbours().get().set_address_family(family);
-        let all = asked.execute().try_collect::<Vec<_>>().await.or_else(refused("list neighbours"))?;
+        let all = dump(|| self.handle.neighbour().dump().match_family(family).execute()).await;
+        let all = all.or_else(refused("list neighbours"))?;
         let of = |m: &NeighbourMessage| m.header.ifindex == device && m.header.family == family;
         Ok(all.into_iter().filter(of).collect())
     }
@@ -252,52 +263,34 @@ impl Kernel {
     async fn apply_on(&self, index: u32, change: &Change) -> Result<(), Error> {
         match change {
             Change::MakeDevice(_) | Change::BlockLinkLocal(_) => Ok(()),
-            Change::DropDevice => self.handle.link().del(index).execute().await,
+            Change::DropDevice => self.handle.link().del_ifindex(index).execute().await,
             Change::SetState(running) => {
-                let message = LinkMessageBuilder::<LinkUnspec>::new().index(index).mtu(running.mtu);
+                let message = LinkUnspec::new_with_ifindex(index).mtu(running.mtu);
                 let message = if running.up { message.up() } else { message.down() };
                 self.handle.link().change(message.build()).execute().await
             }
             Change::AddAddress(Subnet { address, bits }) => {
-                self.handle.address().add(index, IpAddr::V4(*address), *bits).execute().await
+                self.handle.address().add_ip(index, IpAddr::V4(*address), *bits).execute().await
             }
             Change::DropAddress(Subnet { address, bits }) => {
-                let message = AddressMessageBuilder::<Ipv4Addr>::new().index(index).address(*address, *bits);
-                self.handle.address().del(message.build()).execute().await
+                self.handle.address().del_ip(index, IpAddr::V4(*address), *bits).execute().await
             }
             Change::AddForward(mac, to) => {
-                let mut add = self.handle.neighbours().add_bridge(index, &mac.0);
-                add = add.destination(IpAddr::V4(*to)).flags(NeighbourFlags::Own).state(
-                    // The entry never expires, and belongs to the device itself.
-                    NeighbourState::Permanent,
-                );
-                add.execute().await
+                self.handle.neighbour().add(forward(index, mac, *to)).execute().await
             }
             Change::DropForward(mac, to) => {
-                let mut message = NeighbourMessage::default();
-                message.header.family = AddressFamily::Bridge;
-                message.header.ifindex = index;
-                message.header.flags = NeighbourFlags::Own;
-                message.attributes = vec![
-                    NeighbourAttribute::LinkLayerAddress(mac.0.to_vec()),
-                    NeighbourAttribute::Destination(NeighbourAddress::Inet(*to)),
-                ];
-                self.handle.neighbours().del(message).execute().await
+                self.handle.neighbour().del(forward(index, mac, *to)).execute().await
             }
             Change::SetNeighbour(of, mac) => {
-                let add = self.handle.neighbours().add(index, IpAddr::V4(*of));
-                add.link_layer_address(&mac.0).replace().execute().await
+                let neighbour = NeighbourMessageBuilder::new().ifindex(index).destination(IpAddr::V4(*of));
+                self.handle.neighbour().replace(neighbour.link_layer_address(&mac.0).build()).execute().await
             }
             Change::DropNeighbour(of) => {
-                let mut message = NeighbourMessage::default();
-                message.header.family = AddressFamily::Inet;
-                message.header.ifindex = index;
-                message.attributes = vec![NeighbourAttribute::Destination(NeighbourAddress::Inet(*of))];
-                self.handle.neighbours().del(message).execute().await
+                self.handle.neighbour().del_neigh(index, IpAddr::V4(*of)).execute().await
             }
             Change::SetRoute(to, via) => {
                 let route = on_link(*to, index).gateway(*via).onlink().build();
-                self.handle.route().add(route).replace().execute().await
+                self.handle.route().replace(route).execute().await
             }
             Change::DropRoute(to) => self.handle.route().del(on_link(*to, index).build()).execute().await,
         }
@@ -307,9 +300,9 @@ impl Kernel {
     pub(crate) async fn drop_link(&self, name: &str) -> Result<(), KernelError> {
         let links = self.links().await?;
         let Some(link) = links.iter().find(|link| link.name == name) else { return Ok(()) };
-        match self.handle.link().del(link.index).execute().await {
+        match self.handle.link().del_ifindex(link.index).execute().await {
             // It vanished with its network namespace.
-            Err(Error::NetlinkError(e)) if e.raw_code() == -rustix::io::Errno::NODEV.raw_os_error() => Ok(()),
+            Err(Error::NetlinkError(e)) if Errno::from_io_error(&e.to_io()) == Some(Errno::NODEV) => Ok(()),
             ended => ended.or_else(refused(format!("remove the link {name}"))),
         }
     }

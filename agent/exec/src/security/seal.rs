@@ -159,8 +159,8 @@ impl SealSecret {
 
 /// The additional data: PAE over the context in postcard, after a version byte.
 fn additional_data(context: &SealContext) -> Result<Vec<u8>, SealError> {
-    let body =
-        postcard::to_extend(context, vec![1]).map_err(|_| SealError::Seal("cannot serialize its context"))?;
+    let mut body = vec![1];
+    postcard::to_extend(context, &mut body).map_err(|_| SealError::Seal("cannot serialize its context"))?;
     Ok(pae(SEAL_TYPE, &body))
 }
 

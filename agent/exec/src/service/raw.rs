@@ -46,9 +46,9 @@ mod tests {
     #[test]
     fn the_wire_is_that_of_a_sequence() {
         for bytes in [vec![], vec![7], (0..=255).cycle().take(70_000).collect::<Vec<u8>>()] {
-            let sequence = postcard::to_allocvec(&bytes).expect("it encodes");
+            let sequence = postcard::to_vec(&bytes).expect("it encodes");
             let raw = Raw(bytes);
-            assert_eq!(postcard::to_allocvec(&raw).expect("it encodes"), sequence);
+            assert_eq!(postcard::to_vec(&raw).expect("it encodes"), sequence);
             assert_eq!(postcard::from_bytes::<Raw>(&sequence), Ok(raw));
             assert!(
                 sequence.is_empty() || postcard::from_bytes::<Raw>(&sequence[..sequence.len() - 1]).is_err()

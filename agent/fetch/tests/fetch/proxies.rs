@@ -20,6 +20,7 @@ async fn https() -> (u16, String) {
     let names = vec!["files.example".to_owned(), "localhost".to_owned()];
     let issuer = rcgen::Issuer::new(issuer, issuer_key);
     let own = rcgen::CertificateParams::new(names).unwrap().signed_by(&key, &issuer).unwrap();
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange: see docs/limits.md")]
     let config =
         rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
             .with_safe_default_protocol_versions()

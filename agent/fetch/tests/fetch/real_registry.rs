@@ -61,6 +61,7 @@ impl Registry {
     /// Pushes what our own registry would hold.
     async fn push(&self, content: &Content) {
         // Without https: any provider does, and there has to be one.
+        #[expect(deprecated, reason = "ring has no post-quantum key exchange: see docs/limits.md")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let client = Client::new();
         let at = |path: &str| format!("http://{}/v2/app/{path}", self.host);

@@ -41,7 +41,7 @@ pub(super) fn trust_only(authority: &[u8]) -> Result<TlsConnector, AuthorityErro
     if roots.is_empty() {
         return Err(AuthorityError::Pem);
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = qb_link::certificate::provider();
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)

@@ -279,7 +279,7 @@ fn knock_with(
         seal_key: seal_record(node)?,
         machine: crate::host::machine::this_machine().digest(),
         host: facts.host.clone(),
-        facts: postcard::to_stdvec(&facts).unwrap_or_default(),
+        facts: postcard::to_vec(&facts).unwrap_or_default(),
         agent_version: qb_exec::version().to_owned(),
         addresses: vec![node.mesh_address().to_string()],
         token_use,

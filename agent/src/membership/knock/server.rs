@@ -103,7 +103,8 @@ fn verify_knock(
     if seal.value().node != from || seal.value().site != node.enrolment.site {
         return Err("the seal key belongs to another node".into());
     }
-    let facts: Facts = postcard::from_bytes(&knock.facts).map_err(|e| format!("facts: {e}"))?;
+    let facts: Facts =
+        postcard::from_bytes(&knock.facts).map_err(|e| format!("facts: {}", qb_model::wire::describe(&e)))?;
     let now = node.site_now();
     let waiting = Waiting {
         node: from,

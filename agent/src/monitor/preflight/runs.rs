@@ -201,7 +201,7 @@ impl Runs {
         if stored.finished.front().is_some_and(is_same) {
             stored.finished.pop_front();
         }
-        if let Ok(bytes) = postcard::to_allocvec(&run) {
+        if let Ok(bytes) = postcard::to_vec(&run) {
             stored.finished.push_front(StoredRun { brief: run.brief.clone(), bytes });
             stored.trim();
         }

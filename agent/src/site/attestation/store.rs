@@ -256,7 +256,7 @@ impl AttestationStore {
     }
 
     fn replace(&self, inner: &mut Inner, new: VerifiedChain) -> Result<(), ChainError> {
-        let bytes = postcard::to_stdvec(&new.chain).unwrap_or_default();
+        let bytes = postcard::to_vec(&new.chain).unwrap_or_default();
         if bytes.is_empty() || bytes.len() as u64 > MAX_BYTES {
             return Err(ChainError::TooLarge);
         }
@@ -381,5 +381,5 @@ impl AttestationStore {
 /// Decodes the checkpoint in a signed body. The signatures are not verified.
 pub fn read(signed: &SignedBody) -> Option<Checkpoint> {
     let body: Checkpoint = postcard::from_bytes(&signed.body).ok()?;
-    (body.v == 1 && postcard::to_stdvec(&body).ok()? == signed.body).then_some(body)
+    (body.v == 1 && postcard::to_vec(&body).ok()? == signed.body).then_some(body)
 }

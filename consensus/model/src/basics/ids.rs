@@ -96,24 +96,29 @@ macro_rules! bytes_32 {
 
 bytes_32!(
     /// SHA-256 over something signed (its PAE) or over a document.
-    Digest, "digest"
+    Digest,
+    "digest"
 );
 bytes_32!(
     /// An ed25519 public key as 32 bytes. Not checked for weakness: see `key::check_public_key`.
-    PublicKey, "public key"
+    PublicKey,
+    "public key"
 );
 bytes_32!(
     /// A node's ed25519 public key, which is also its libp2p identity.
-    NodeId, "node id"
+    NodeId,
+    "node id"
 );
 bytes_32!(
     /// A node's or an admin's X25519 public key, to which secrets are sealed.
-    SealKey, "seal key"
+    SealKey,
+    "seal key"
 );
 
 bytes_32!(
     /// 32 bytes that are used once: what a challenge asks to be signed.
-    Nonce, "nonce"
+    Nonce,
+    "nonce"
 );
 
 /// 16 bytes that are used once. Text: base64url without padding, 22 characters.

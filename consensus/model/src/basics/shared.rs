@@ -223,7 +223,7 @@ mod tests {
         assert!(map.values().eq(["node-1x", "node-2"]) && copy.values().eq(["node-1", "node-2", "node-3"]));
         assert!(std::ptr::eq(map.get(&2).unwrap(), copy.get(&2).unwrap()));
         let plain: BTreeMap<_, _> = copy.iter().collect();
-        assert_eq!(postcard::to_stdvec(&copy).unwrap(), postcard::to_stdvec(&plain).unwrap());
+        assert_eq!(postcard::to_vec(&copy).unwrap(), postcard::to_vec(&plain).unwrap());
     }
 
     #[test]
@@ -246,8 +246,8 @@ mod tests {
             copies.push((sequence.clone(), queue.clone()));
         }
         for (sequence, queue) in copies {
-            let bytes = postcard::to_stdvec(&queue).unwrap();
-            assert_eq!(postcard::to_stdvec(&sequence).unwrap(), bytes);
+            let bytes = postcard::to_vec(&queue).unwrap();
+            assert_eq!(postcard::to_vec(&sequence).unwrap(), bytes);
             assert_eq!(postcard::from_bytes::<Sequence<usize>>(&bytes).unwrap(), sequence);
         }
     }

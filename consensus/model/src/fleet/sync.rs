@@ -191,7 +191,7 @@ impl Offer {
         /// Bytes of a piece, unless it has a single item.
         const PIECE_BYTES: usize = 128 * 1024;
         fn with_room<'a>(pieces: &'a mut Vec<(usize, Offer)>, item: &impl Serialize) -> &'a mut Offer {
-            let bytes = postcard::to_stdvec(item).map_or(0, |bytes| bytes.len());
+            let bytes = postcard::to_vec(item).map_or(0, |bytes| bytes.len());
             if pieces.last().is_none_or(|(used, _)| used + bytes > PIECE_BYTES) {
                 pieces.push((0, Offer { more: true, ..Offer::default() }));
             }

@@ -76,7 +76,7 @@ pub trait Statement: Serialize + DeserializeOwned {
     /// Its bytes.
     fn to_body(&self) -> Vec<u8> {
         // Serializing into memory fails for no type of this module.
-        postcard::to_stdvec(self).unwrap_or_default()
+        postcard::to_vec(self).unwrap_or_default()
     }
 
     /// Its digest.
@@ -152,7 +152,7 @@ impl SignedBytes {
 
     /// The bytes of body, key and signature together.
     pub fn to_bytes(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).unwrap_or_default()
+        postcard::to_vec(self).unwrap_or_default()
     }
 
     /// Reads what [`Self::to_bytes`] made, of at most `max` bytes of body.

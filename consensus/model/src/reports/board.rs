@@ -303,8 +303,8 @@ pub(crate) mod tests {
         board.hear(report(7, 1, 3), Millis(11));
         board.retain(|node| node.0[0] != 8);
         assert_eq!(readers(&board), [9]);
-        let sent = postcard::to_stdvec(&board).unwrap();
-        assert_eq!(sent, postcard::to_stdvec(&(&board.reports, &board.gone)).unwrap());
+        let sent = postcard::to_vec(&board).unwrap();
+        assert_eq!(sent, postcard::to_vec(&(&board.reports, &board.gone)).unwrap());
         assert_eq!(postcard::from_bytes::<Board>(&sent).unwrap(), board);
     }
 

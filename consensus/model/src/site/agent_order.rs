@@ -32,7 +32,7 @@ pub struct AgentOrder {
 impl AgentOrder {
     /// SHA-256 over the postcard form, after a domain prefix: what the node's answer names.
     pub fn digest(&self) -> Digest {
-        let bytes = postcard::to_stdvec(self).unwrap_or_default();
+        let bytes = postcard::to_vec(self).unwrap_or_default();
         let mut hash = Sha256::new();
         hash.update(b"qb/agent-order/1\0");
         hash.update(&bytes);

@@ -116,7 +116,7 @@ pub struct Assignment {
 impl Assignment {
     /// SHA-256 over the postcard form, after a domain prefix.
     pub fn digest(&self) -> Digest {
-        let bytes = postcard::to_stdvec(self).unwrap_or_default();
+        let bytes = postcard::to_vec(self).unwrap_or_default();
         let mut hash = Sha256::new();
         hash.update(b"qb/assignment/1\0");
         hash.update(&bytes);

@@ -194,7 +194,9 @@ impl Command {
             let mut out = Vec::with_capacity(64);
             out.extend_from_slice(&kind.to_le_bytes());
             out.push(VERSION);
-            postcard::to_extend(body, out).map_err(|e| CommandError::Malformed { kind, why: e.to_string() })
+            postcard::to_extend(body, &mut out)
+                .map_err(|e| CommandError::Malformed { kind, why: e.to_string() })?;
+            Ok(out)
         }
         let bytes = match self {
             Self::Found(b) => body(1, b),
@@ -232,7 +234,8 @@ impl Command {
         }
         fn read<'a, T: Deserialize<'a>>(kind: u16, body: &'a [u8]) -> Result<T, CommandError> {
             let malformed = |why: String| CommandError::Malformed { kind, why };
-            let (value, rest) = postcard::take_from_bytes(body).map_err(|e| malformed(e.to_string()))?;
+            let (value, rest) = postcard::take_from_bytes(body)
+                .map_err(|e| malformed(crate::basics::wire::describe(&e).into()))?;
             if rest.is_empty() { Ok(value) } else { Err(malformed("trailing bytes".into())) }
         }
         match kind {

@@ -11,7 +11,7 @@ use crate::orders::statement::SignedBytes;
 /// The body of a tick.
 pub fn encode(stamps: &[SignedBytes]) -> Vec<u8> {
     // Serializing into memory fails for no list of bytes.
-    postcard::to_stdvec(stamps).unwrap_or_default()
+    postcard::to_vec(stamps).unwrap_or_default()
 }
 
 /// The stamps of a tick's body; none if it is not exact or holds more than voters can have signed.

@@ -762,7 +762,7 @@ fn a_copy_tells_what_is_new() {
 fn a_list_that_was_sent_is_bounded_and_clean() {
     let mut watch = Watch::new();
     watch.pass(9_000, &[104]);
-    let mut copy: AlertList = postcard::from_bytes(&postcard::to_stdvec(&watch.kept).unwrap()).unwrap();
+    let mut copy: AlertList = postcard::from_bytes(&postcard::to_vec(&watch.kept).unwrap()).unwrap();
     assert_eq!(copy.list(), watch.kept.list());
     copy.bound(|text| text.to_uppercase());
     assert!(copy.list()[0].text.starts_with("IS SILENT"));

@@ -37,7 +37,7 @@ fn seeds() -> Vec<Vec<u8>> {
     all.extend(golden("derived").pop());
     all.extend([
         parts.to_bytes(),
-        postcard::to_stdvec(&offer).unwrap(),
+        postcard::to_vec(&offer).unwrap(),
         b"region in (east,south),size!=small,!canary".to_vec(),
         serde_json::to_vec(&SiteReport::of_state(state(), state().log_time())).unwrap(),
         serde_json::to_vec(&ReportProof::new(state().trust(), &[], &[])).unwrap(),

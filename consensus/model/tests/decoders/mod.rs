@@ -90,7 +90,7 @@ fn board() {
     let seeds = || {
         let mut site = Site::with_pool(2);
         (101..=103).for_each(|n| site.report(n, |_| {}));
-        vec![postcard::to_stdvec(&site.board).unwrap(), postcard::to_stdvec(&report(102, 7)).unwrap()]
+        vec![postcard::to_vec(&site.board).unwrap(), postcard::to_vec(&report(102, 7)).unwrap()]
     };
     drive(&Target { name: "board", seeds, take: model::board });
 }

@@ -146,7 +146,7 @@ fn a_signer_stores_no_more_after_three_months_than_after_one() {
         let new = site.state.audit().iter().filter(|record| record.index > from);
         new.for_each(|record| known.apply(record).unwrap());
         known.forget_old_values();
-        sizes.push(postcard::to_stdvec(&known).unwrap().len());
+        sizes.push(postcard::to_vec(&known).unwrap().len());
     }
     assert!(sizes[89] < sizes[29] * 11 / 10, "{sizes:?}");
     let (blue, whole) = (name("blue"), VerifiedSite::from_state(&site.state).unwrap());

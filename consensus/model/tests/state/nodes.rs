@@ -49,7 +49,7 @@ fn s41_only_for_itself_and_only_of_the_current_order() {
     site.ignored(with(&|c| c.result = vec![9, 9]));
     site.ignored(with(&|c| c.v = 2));
     let public = NodeResult::Done { public: vec![0; 16 * 1024 + 1] };
-    site.ignored(with(&|c| c.result = postcard::to_stdvec(&public).unwrap()));
+    site.ignored(with(&|c| c.result = postcard::to_vec(&public).unwrap()));
     // 104 is in the pool and has no order.
     site.ignored(signed(&node_command(id, 104, at, None, &done(104)), 104));
     assert_eq!(site.propose(signed(&good, 102)), Applied::Done);

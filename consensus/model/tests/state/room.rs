@@ -57,7 +57,7 @@ fn what_a_viewer_is_refused_makes_no_state_large() {
 /// What a snapshot has of what was ordered.
 fn ordered(state: &SiteState) -> usize {
     let nodes = (state.nodes(), state.tombstones(), state.agent_upgrade());
-    postcard::to_stdvec(&(nodes, state.clusters(), state.intents(), state.tokens())).unwrap().len()
+    postcard::to_vec(&(nodes, state.clusters(), state.intents(), state.tokens())).unwrap().len()
 }
 
 #[test]

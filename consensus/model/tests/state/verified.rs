@@ -187,7 +187,7 @@ fn the_fold_equals_the_state_after_every_event() {
             if count == 30 && seed % 2 == 0 {
                 known = VerifiedSite::from_state(&site.state).unwrap();
             } else if count == 30 {
-                known = postcard::from_bytes(&postcard::to_stdvec(&known).unwrap()).unwrap();
+                known = postcard::from_bytes(&postcard::to_vec(&known).unwrap()).unwrap();
             }
         }
         let owners = vec![Founder {

@@ -393,7 +393,7 @@ pub(crate) fn node_command(
         sequence,
         assignment: order.map_or(Digest([0; 32]), Assignment::digest),
         stage: order.map_or(0, |a| a.stage as u8),
-        result: postcard::to_stdvec(result).unwrap(),
+        result: postcard::to_vec(result).unwrap(),
     }
 }
 

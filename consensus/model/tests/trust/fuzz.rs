@@ -122,7 +122,7 @@ proptest! {
                 let _ = one.cancel(Digest(bytes), &record.author, time % 2 == 0, now);
                 one.prune(now);
             }
-            twin = postcard::from_bytes(&postcard::to_stdvec(&twin).unwrap()).unwrap();
+            twin = postcard::from_bytes(&postcard::to_vec(&twin).unwrap()).unwrap();
             prop_assert_eq!(table.by_id(&record.key, &record.id), twin.by_id(&record.key, &record.id));
             prop_assert_eq!(&table, &twin);
         }

@@ -36,7 +36,7 @@ fn s07_the_same_again_is_a_duplicate() {
     let before = world.records.len();
     assert_eq!(duplicate_of(&world.send(&intent, &[OPAL])), Some(&first));
     // After a snapshot.
-    let bytes = postcard::to_stdvec(&world.replay).unwrap();
+    let bytes = postcard::to_vec(&world.replay).unwrap();
     let restored: ReplayTable = postcard::from_bytes(&bytes).unwrap();
     assert_eq!(restored, world.replay);
     world.replay = restored;

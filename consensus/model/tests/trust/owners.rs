@@ -371,6 +371,6 @@ fn the_log_replays_and_shows_every_tampering() {
 #[test]
 fn trust_state_survives_a_snapshot() {
     let world = two_of_three();
-    let bytes = postcard::to_stdvec(&world.trust).unwrap();
+    let bytes = postcard::to_vec(&world.trust).unwrap();
     assert_eq!(postcard::from_bytes(&bytes), Ok(world.trust));
 }

@@ -90,7 +90,7 @@ fn tls() -> (TlsAcceptor, TlsConnector) {
     let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
     let mut roots = RootCertStore::empty();
     roots.add(made.cert.der().clone()).unwrap();
-    let provider = || Arc::new(tokio_rustls::rustls::crypto::ring::default_provider());
+    let provider = || qb_link::certificate::provider();
     let server = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .unwrap()

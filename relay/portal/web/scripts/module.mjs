@@ -32,7 +32,8 @@ const SMALL = ['-Cllvm-args=-inline-max-stacksize=16', '-Ctarget-feature=+simd12
 const flags = [...folders.map(([from, to]) => `--remap-path-prefix=${from}=${to}`), ...SMALL];
 
 console.error('pages: building the WebAssembly module');
-const args = ['rustc', '--quiet', '--locked', '--package', 'qb-wasm', '--crate-type', 'cdylib', '--profile', 'wasm', '--target', TARGET, '--target-dir', out];
+// Without rustup, `.ci/setup wasm` finds only an older compiler.
+const args = ['rustc', '--quiet', '--locked', '--ignore-rust-version', '--package', 'qb-wasm', '--crate-type', 'cdylib', '--profile', 'wasm', '--target', TARGET, '--target-dir', out];
 // Calls are linked with numbers of five bytes unless the linker is told otherwise.
 const cargo = spawnSync('cargo', [...args, '--', '-Clink-arg=--compress-relocations'], { cwd: workspace, env: { ...env, CARGO_ENCODED_RUSTFLAGS: flags.join('\x1f') }, stdio: ['ignore', 2, 2] });
 if (cargo.status !== 0) fail('Cargo could not build the WebAssembly module: see its output.');

@@ -19,9 +19,7 @@ await build({
   bundle: true,
   platform: 'node',
   format: 'esm',
-  target: 'node18',
-  // Node.js 18 has it, but not by this name.
-  banner: { js: "globalThis.crypto ??= (await import('node:crypto')).webcrypto;" },
+  target: 'node26',
   jsx: 'automatic',
   jsxImportSource: 'preact',
   external: ['playwright-core', 'axe-core', 'yaml'],

@@ -1,6 +1,7 @@
 // Writes src/api/schema.ts, the types of what the API sends, from ../openapi.json, and src/api/orders.json, from which
 // forms are made, from docs/orders.schema.json. With `--check` it writes nothing and fails when a file is not current.
 // `just generate` writes both sources. The results are committed, because `cargo install` builds from this folder alone.
+// openapi-typescript needs the API of TypeScript 5, so package.json has that beside TypeScript 7, which checks the types.
 import { readFileSync, writeFileSync } from 'node:fs';
 import openapiTS, { astToString } from 'openapi-typescript';
 

@@ -84,7 +84,7 @@ pub(crate) struct SharedEntries {
 impl SharedEntries {
     pub(super) fn new(sequence: Arc<Sequence>, places: &[Place]) -> Self {
         // Serializing numbers into memory cannot fail.
-        Self { sequence, places: Box::from(postcard::to_stdvec(places).unwrap_or_default().as_slice()) }
+        Self { sequence, places: Box::from(postcard::to_vec(places).unwrap_or_default().as_slice()) }
     }
 
     pub(super) fn of(entries: &[Numbered<'_>]) -> Self {
@@ -145,6 +145,6 @@ impl SharedEntries {
     pub(crate) fn log_digest(&self, own: &[TrustEntry]) -> Digest {
         let log = (own, self.sequence.last().map(|newest| newest.id), &self.places);
         // Serializing into memory fails for no type of the model.
-        Digest(Sha256::digest(postcard::to_stdvec(&log).unwrap_or_default()).into())
+        Digest(Sha256::digest(postcard::to_vec(&log).unwrap_or_default()).into())
     }
 }

@@ -98,7 +98,7 @@ fn rows_of_earlier_releases_are_read_and_are_shared_when_the_log_grows() {
     with_sites(|db| {
         let whole = log(1, 0..40);
         for (seq, entry) in whole[..40].iter().enumerate() {
-            let bytes = postcard::to_stdvec(entry).expect("its bytes");
+            let bytes = postcard::to_vec(entry).expect("its bytes");
             let sql = "INSERT INTO trust (site, seq, entry) VALUES (?1, ?2, ?3)";
             db.execute(sql, values![site(1), seq, &bytes]).expect("a row");
         }

@@ -55,7 +55,7 @@ pub(super) fn frames(tunnel: Tunnel) -> (Sender<Up>, Receiver<Down>) {
     let ((sender, mut outgoing), (incoming, receiver)) = (channel::<Up>(QUEUE), channel(1));
     tokio::spawn(async move {
         while let Some(frame) = outgoing.recv().await {
-            let body = postcard::to_stdvec(&frame).map_err(io::Error::other)?;
+            let body = postcard::to_vec(&frame).map_err(io::Error::other)?;
             let length = u32::try_from(body.len()).map_err(io::Error::other)?.to_be_bytes();
             to.write_all(&[length.as_slice(), &body].concat()).await?;
             to.flush().await?;

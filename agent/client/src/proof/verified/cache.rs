@@ -39,7 +39,7 @@ impl Cache {
     }
 
     pub(super) fn save(&self, path: &Path) -> Result<(), Error> {
-        let body = postcard::to_stdvec(self)
+        let body = postcard::to_vec(self)
             .map_err(|e| Error::failed(format!("Cannot encode {}: {e}.", path.display())))?;
         files::write(path, &[checksum(&body).as_slice(), body.as_slice()].concat(), 0o600, false)
     }

@@ -76,7 +76,7 @@ pub(super) fn copy(root: &Path, dir: &Path) -> Result<(), StepError> {
         if name == crate::security::secrets::FOLDER {
             continue;
         }
-        let paths = Some(&paths).filter(|_| !VERBATIM.iter().any(|verbatim| name == *verbatim));
+        let paths = (!VERBATIM.iter().any(|verbatim| name == *verbatim)).then_some(&paths);
         match copy_entry(&dir.join(&name), &home.join(&name), paths) {
             // The executor's own records come and go.
             Err(error) if error.kind() == io::ErrorKind::NotFound && !dir.join(&name).exists() => {}

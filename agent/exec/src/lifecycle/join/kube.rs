@@ -91,7 +91,7 @@ impl KubeSecret {
 
     /// The bytes to be sealed.
     pub(crate) fn encode(&self) -> Result<Zeroizing<Vec<u8>>, StepError> {
-        postcard::to_stdvec(&self.0).map(Zeroizing::new).map_err(|_| StepError::damaged("the join secret"))
+        postcard::to_vec(&self.0).map(Zeroizing::new).map_err(|_| StepError::damaged("the join secret"))
     }
 
     /// The role that it was made for.

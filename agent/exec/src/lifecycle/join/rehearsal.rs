@@ -135,7 +135,7 @@ pub(super) fn make(dir: &Dir, request: &Recipient) -> Result<Zeroizing<Vec<u8>>,
     super::check_not_older(dir, request)?;
     let credential = write_offer(dir, &path("data/offers")?, request.member.node)?;
     let plain = Plain { v: 1, credential: (*credential.0).clone(), authority, serving };
-    Ok(postcard::to_stdvec(&plain).map(Zeroizing::new).map_err(|_| StepError::damaged("the join secret"))?)
+    Ok(postcard::to_vec(&plain).map(Zeroizing::new).map_err(|_| StepError::damaged("the join secret"))?)
 }
 
 /// Key and certificate for the API server of a control plane node that joins.

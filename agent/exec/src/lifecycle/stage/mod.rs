@@ -364,7 +364,7 @@ impl Context {
         #[cfg(test)]
         if let Some(left) = &self.points_left {
             use std::sync::atomic::Ordering::Relaxed;
-            let passed = left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
+            let passed = left.try_update(Relaxed, Relaxed, |left| left.checked_sub(1));
             passed.map_err(|_| StepError::cancelled())?;
         }
         if self.cancel.is_cancelled() {

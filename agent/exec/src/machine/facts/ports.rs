@@ -71,8 +71,8 @@ fn kernel_form(ip: &IpAddr) -> String {
         IpAddr::V4(v4) => v4.octets().to_vec(),
         IpAddr::V6(v6) => v6.octets().to_vec(),
     };
-    let word = |b: &[u8]| format!("{:08X}", u32::from_ne_bytes([b[0], b[1], b[2], b[3]]));
-    bytes.chunks_exact(4).map(word).collect()
+    let word = |b: &[u8; 4]| format!("{:08X}", u32::from_ne_bytes(*b));
+    bytes.as_chunks().0.iter().map(word).collect()
 }
 
 /// The processes that have these ports, at any address.

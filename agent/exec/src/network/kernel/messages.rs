@@ -6,11 +6,13 @@ use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::link::{
     InfoData, InfoKind, InfoVxlan, LinkAttribute, LinkFlags, LinkInfo, LinkMessage,
 };
-use rtnetlink::packet_route::neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourMessage};
+use rtnetlink::packet_route::neighbour::{
+    NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage,
+};
 use rtnetlink::packet_route::route::{
     RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteType,
 };
-use rtnetlink::{LinkVxlan, RouteMessageBuilder};
+use rtnetlink::{LinkVxlan, NeighbourMessageBuilder, RouteMessageBuilder};
 
 use crate::network::kernel::{Link, Route};
 use crate::network::plan::{DEVICE, LINK_LOCAL, Mac, Subnet, Vxlan};
@@ -34,6 +36,15 @@ pub(super) fn link_local_block() -> RouteMessage {
 pub(super) fn device(kind: &Vxlan) -> LinkMessage {
     let link = LinkVxlan::new(DEVICE, kind.id).port(kind.port).local(kind.local).learning(kind.learning);
     link.address(kind.mac.0.to_vec()).build()
+}
+
+/// Where the device sends the frames for `mac`. The entry never expires, and belongs to the device itself.
+pub(super) fn forward(index: u32, mac: &Mac, to: Ipv4Addr) -> NeighbourMessage {
+    let entry = NeighbourMessageBuilder::new()
+        .family(AddressFamily::Bridge)
+        .ifindex(index)
+        .flags(NeighbourFlags::Own);
+    entry.link_layer_address(&mac.0).destination(IpAddr::V4(to)).build()
 }
 
 pub(super) fn hardware(message: &NeighbourMessage) -> Option<Mac> {

@@ -91,11 +91,10 @@ impl Keys {
     ) -> Result<Zeroizing<Vec<u8>>, StepError> {
         let public = Self { files: vec![self.authority().to_owned()], bridge: String::new() };
         let damaged = |_| StepError::damaged("the new keys");
-        let keys =
-            Zeroizing::new(postcard::to_stdvec(if with_all { self } else { &public }).map_err(damaged)?);
+        let keys = Zeroizing::new(postcard::to_vec(if with_all { self } else { &public }).map_err(damaged)?);
         let signature =
             certificates::sign(&required(root, &format!("{PKI}/ca.key"))?, &message(intent, &keys))?;
-        postcard::to_stdvec(&(keys.as_slice(), signature)).map(Zeroizing::new).map_err(damaged)
+        postcard::to_vec(&(keys.as_slice(), signature)).map(Zeroizing::new).map_err(damaged)
     }
 
     /// Reads what [`Self::signed`] returned.

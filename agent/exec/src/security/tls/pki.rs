@@ -46,6 +46,7 @@ pub(crate) struct Pair {
 }
 
 /// The crypto provider of this crate.
+#[expect(deprecated, reason = "ring has no post-quantum key exchange: see docs/limits.md")]
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -383,8 +383,8 @@ mod tests {
             (Request::Node(NodeRequest::AuditLog(name(), BTreeMap::new())), b"\x12\x0c\x02c1\x00"),
         ];
         for (request, bytes) in released {
-            assert_eq!(postcard::to_allocvec(&request).unwrap(), bytes);
+            assert_eq!(postcard::to_vec(&request).unwrap(), bytes);
         }
-        assert_eq!(postcard::to_allocvec(&Response::Ok).unwrap(), [10]);
+        assert_eq!(postcard::to_vec(&Response::Ok).unwrap(), [10]);
     }
 }

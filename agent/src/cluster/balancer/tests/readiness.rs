@@ -37,7 +37,7 @@ impl Authority {
         let mut params = CertificateParams::default();
         params.subject_alt_names = vec![SanType::IpAddress("127.0.0.1".parse().unwrap())];
         let certificate = params.signed_by(&key, &issuer).unwrap().pem();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = qb_link::certificate::provider();
         let config = rustls::ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .unwrap()

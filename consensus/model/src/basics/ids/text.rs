@@ -57,22 +57,31 @@ fn is_name(text: &str) -> bool {
 
 checked_text!(
     /// The name of a site, cluster, admin, driver or publisher.
-    Name, "name", "1 to 63 of a-z, 0-9 and -, not - at either end", is_name
+    Name,
+    "name",
+    "1 to 63 of a-z, 0-9 and -, not - at either end",
+    is_name
 );
 checked_text!(
     /// A machine's host name as the machine says it, lower case, dots allowed.
-    HostName, "host name", "1 to 63 of a-z, 0-9, - and ., each part a name",
+    HostName,
+    "host name",
+    "1 to 63 of a-z, 0-9, - and ., each part a name",
     |t| t.len() <= 63 && !t.is_empty() && t.split('.').all(is_name)
 );
 checked_text!(
     /// Host names that a join token is for: `*` stands for any characters, `?` for one.
-    HostGlob, "host pattern", "1 to 63 of a-z, 0-9, -, ., * and ?",
+    HostGlob,
+    "host pattern",
+    "1 to 63 of a-z, 0-9, -, ., * and ?",
     |t| (1..=63).contains(&t.len())
         && t.bytes().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || b"-.*?".contains(&c))
 );
 checked_text!(
     /// A block of addresses: `10.1.0.0/16`, `fd00::/8`. No bit is set behind the prefix.
-    Cidr, "address block", "an address and a prefix length, as in 10.1.0.0/16, with no bit set behind the prefix",
+    Cidr,
+    "address block",
+    "an address and a prefix length, as in 10.1.0.0/16, with no bit set behind the prefix",
     |t| block(t).is_some_and(|(ip, bits)| format!("{ip}/{bits}") == t)
 );
 fn is_endpoint(text: &str) -> bool {
@@ -86,14 +95,21 @@ fn is_endpoint(text: &str) -> bool {
 
 checked_text!(
     /// Where an API server is reached: a host name or an IPv4 address, without port.
-    Endpoint, "endpoint", "a host name in lower case or an IPv4 address, without port", is_endpoint
+    Endpoint,
+    "endpoint",
+    "a host name in lower case or an IPv4 address, without port",
+    is_endpoint
 );
 checked_text!(
     /// A label for people on an intent: a ULID, 26 characters of Crockford base32, upper case.
     /// Never the replay key, which is the [`super::Digest`].
-    IntentId, "intent id", "a ULID: 26 characters of Crockford base32 in upper case, at most 7ZZZ...",
+    IntentId,
+    "intent id",
+    "a ULID: 26 characters of Crockford base32 in upper case, at most 7ZZZ...",
     |t| t.len() == 26
-        && t.bytes().all(|c| matches!(c, b'0'..=b'9' | b'A'..=b'H' | b'J' | b'K' | b'M' | b'N' | b'P'..=b'T' | b'V'..=b'Z'))
+        && t.bytes().all(
+            |c| matches!(c, b'0'..=b'9' | b'A'..=b'H' | b'J' | b'K' | b'M' | b'N' | b'P'..=b'T' | b'V'..=b'Z')
+        )
         && t.as_bytes()[0] <= b'7'
 );
 
@@ -106,13 +122,17 @@ impl IntentId {
 
 checked_text!(
     /// A version of a driver's software, `1.2.3` with an optional `-suffix`.
-    Version, "version", "three numbers joined by dots, optionally - and letters, digits or dots; at most 32 characters",
+    Version,
+    "version",
+    "three numbers joined by dots, optionally - and letters, digits or dots; at most 32 characters",
     |t| {
         let (core, suffix) = t.split_once('-').map_or((t, None), |(a, b)| (a, Some(b)));
         t.len() <= 32
             && core.split('.').count() == 3
             && core.split('.').all(|p| !p.is_empty() && p.len() <= 6 && p.bytes().all(|c| c.is_ascii_digit()))
-            && suffix.is_none_or(|s| !s.is_empty() && s.bytes().all(|c| c.is_ascii_alphanumeric() || c == b'.' || c == b'-'))
+            && suffix.is_none_or(|s| {
+                !s.is_empty() && s.bytes().all(|c| c.is_ascii_alphanumeric() || c == b'.' || c == b'-')
+            })
     }
 );
 

@@ -4,7 +4,7 @@ use serde::de::value::U32Deserializer;
 use serde::de::{self, Deserialize, DeserializeSeed, IntoDeserializer as _, Visitor};
 
 use super::grown::fields_at;
-use super::{Layout, WireError};
+use super::{Layout, PostcardError, WireError};
 
 /// Reads a value and returns what stands behind it.
 pub(super) fn read<'de, T: Deserialize<'de>>(
@@ -207,7 +207,7 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de> {
         match self.take::<u8>()? {
             0 => visitor.visit_none(),
             1 => visitor.visit_some(self),
-            _ => Err(postcard::Error::DeserializeBadOption.into()),
+            _ => Err(PostcardError::Decode(postcard::DecodeError::BadOption).into()),
         }
     }
 

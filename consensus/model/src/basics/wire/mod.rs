@@ -20,6 +20,8 @@ mod de;
 mod grown;
 mod ser;
 
+use core::convert::Infallible;
+
 use serde::{Deserialize, Serialize};
 
 pub(crate) use ser::{Hashing, hash_plain};
@@ -81,9 +83,30 @@ impl serde::de::Error for WireError {
     }
 }
 
-impl From<postcard::Error> for WireError {
-    fn from(error: postcard::Error) -> Self {
+impl From<postcard::SerializerError<Infallible, Infallible>> for WireError {
+    fn from(error: postcard::SerializerError<Infallible, Infallible>) -> Self {
         Self::Malformed(error.to_string())
+    }
+}
+
+impl From<PostcardError> for WireError {
+    fn from(error: PostcardError) -> Self {
+        Self::Malformed(describe(&error).into())
+    }
+}
+
+/// Why postcard cannot read a value from a slice.
+pub type PostcardError = postcard::DeserializerError<postcard::UnexpectedEnd, Infallible>;
+
+/// The cause of an error for a message. postcard itself prints only the name of the variant, such as `Pop`.
+pub fn describe(error: &PostcardError) -> &'static str {
+    use postcard::DecodeError::{BadBool, BadChar, BadOption, BadUtf8, BadVarint, Pop};
+    match error {
+        PostcardError::Decode(Pop(_)) => "the data ends too early",
+        PostcardError::Decode(BadVarint) => "a number is too large",
+        PostcardError::Decode(BadBool | BadOption) => "a flag is neither 0 nor 1",
+        PostcardError::Decode(BadUtf8 | BadChar) => "a text is not UTF-8",
+        _ => "a value is not valid for its field",
     }
 }
 

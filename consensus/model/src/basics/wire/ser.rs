@@ -1,5 +1,7 @@
 //! Writes both layouts. What has no fields that could grow is postcard's own.
 
+use core::convert::Infallible;
+
 use postcard::ser_flavors::Flavor;
 use serde::ser::{self, Serialize, Serializer as _};
 use sha2::{Digest as _, Sha256};
@@ -9,7 +11,7 @@ use super::{Layout, WireError};
 use crate::basics::ids::Digest;
 
 /// Where bytes go. Lengths are known after what they count was written.
-pub(crate) trait Sink: Flavor {
+pub(crate) trait Sink: Flavor<PushError = Infallible, FinalizeError = Infallible> {
     /// Makes room for a length and says where.
     fn open(&mut self) -> usize;
     /// Writes the number of bytes since then into it.
@@ -21,18 +23,20 @@ pub(super) struct Buffer(Vec<u8>);
 
 impl Flavor for Buffer {
     type Output = Vec<u8>;
+    type PushError = Infallible;
+    type FinalizeError = Infallible;
 
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
         self.0.push(byte);
         Ok(())
     }
 
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
         self.0.extend_from_slice(bytes);
         Ok(())
     }
 
-    fn finalize(self) -> postcard::Result<Vec<u8>> {
+    fn finalize(self) -> Result<Vec<u8>, Infallible> {
         Ok(self.0)
     }
 }
@@ -65,18 +69,20 @@ pub(crate) struct Hashing(pub(crate) Sha256);
 
 impl Flavor for Hashing {
     type Output = Digest;
+    type PushError = Infallible;
+    type FinalizeError = Infallible;
 
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
         self.0.update([byte]);
         Ok(())
     }
 
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
         self.0.update(bytes);
         Ok(())
     }
 
-    fn finalize(self) -> postcard::Result<Digest> {
+    fn finalize(self) -> Result<Digest, Infallible> {
         Ok(Digest(self.0.finalize().into()))
     }
 }
@@ -95,35 +101,42 @@ pub(super) fn append<T: Serialize + ?Sized>(
     value: &T,
     out: Vec<u8>,
 ) -> Result<Vec<u8>, WireError> {
-    let mut writer = Writer { inner: postcard::Serializer { output: Buffer(out) }, layout };
+    let mut writer = Writer { output: Buffer(out), layout };
     value.serialize(&mut writer)?;
-    Ok(writer.inner.output.finalize()?)
+    let Ok(written) = writer.output.finalize();
+    Ok(written)
 }
 
 /// The digest of a value as a site of that feature level has it, after what was hashed before.
 pub(crate) fn hash_plain<T: Serialize>(level: u32, value: &T, before: Hashing) -> Result<Digest, WireError> {
     let layout = Layout::Plain { level };
-    let mut writer = Writer { inner: postcard::Serializer { output: before }, layout };
+    let mut writer = Writer { output: before, layout };
     value.serialize(&mut writer)?;
-    Ok(writer.inner.output.finalize()?)
+    let Ok(written) = writer.output.finalize();
+    Ok(written)
 }
 
 struct Writer<S: Sink> {
-    inner: postcard::Serializer<S>,
+    output: S,
     layout: Layout,
 }
 
 impl<S: Sink> Writer<S> {
+    /// Writes what both layouts have in common.
+    fn postcard(&mut self) -> postcard::Serializer<&mut S> {
+        postcard::Serializer::from_flavor(&mut self.output)
+    }
+
     /// The number of a variant; in the sized layout with whether it has content, and room for its length.
     fn variant(&mut self, index: u32, content: bool) -> Result<Option<usize>, WireError> {
         match self.layout {
             Layout::Plain { .. } => {
-                self.inner.serialize_u32(index)?;
+                self.postcard().serialize_u32(index)?;
                 Ok(None)
             }
             Layout::Sized => {
-                self.inner.serialize_u64(u64::from(index) * 2 + u64::from(content))?;
-                Ok(content.then(|| self.inner.output.open()))
+                self.postcard().serialize_u64(u64::from(index) * 2 + u64::from(content))?;
+                Ok(content.then(|| self.output.open()))
             }
         }
     }
@@ -132,7 +145,7 @@ impl<S: Sink> Writer<S> {
     fn fields(&mut self, name: &'static str, all: usize) -> Fields<'_, S> {
         let (left, opened) = match self.layout {
             Layout::Plain { level } => (fields_at(level, name, all), None),
-            Layout::Sized => (all, Some(self.inner.output.open())),
+            Layout::Sized => (all, Some(self.output.open())),
         };
         Fields { writer: self, left, opened }
     }
@@ -160,7 +173,7 @@ impl<S: Sink> Fields<'_, S> {
 
     fn finish(self) {
         if let Some(at) = self.opened {
-            self.writer.inner.output.close(at);
+            self.writer.output.close(at);
         }
     }
 }
@@ -169,7 +182,7 @@ impl<S: Sink> Fields<'_, S> {
 macro_rules! as_it_is {
     ($($method:ident: $type:ty),+ $(,)?) => {
         $(fn $method(self, value: $type) -> Result<(), WireError> {
-            Ok(self.inner.$method(value)?)
+            Ok(self.postcard().$method(value)?)
         })+
     };
 }
@@ -197,11 +210,11 @@ impl<'a, S: Sink> ser::Serializer for &'a mut Writer<S> {
     }
 
     fn serialize_none(self) -> Result<(), WireError> {
-        Ok(self.inner.serialize_none()?)
+        Ok(self.postcard().serialize_none()?)
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), WireError> {
-        self.inner.serialize_u8(1)?;
+        self.postcard().serialize_u8(1)?;
         value.serialize(self)
     }
 
@@ -232,14 +245,14 @@ impl<'a, S: Sink> ser::Serializer for &'a mut Writer<S> {
         let opened = self.variant(index, true)?;
         value.serialize(&mut *self)?;
         if let Some(at) = opened {
-            self.inner.output.close(at);
+            self.output.close(at);
         }
         Ok(())
     }
 
     fn serialize_seq(self, length: Option<usize>) -> Result<Self, WireError> {
-        let length = length.ok_or(postcard::Error::SerializeSeqLengthUnknown)?;
-        self.inner.serialize_u64(length as u64)?;
+        let length = length.ok_or_else(|| WireError::Malformed("a list has no known length".into()))?;
+        self.postcard().serialize_u64(length as u64)?;
         Ok(self)
     }
 
@@ -286,7 +299,7 @@ impl<'a, S: Sink> ser::Serializer for &'a mut Writer<S> {
     }
 
     fn collect_str<T: std::fmt::Display + ?Sized>(self, value: &T) -> Result<(), WireError> {
-        Ok(self.inner.collect_str(value)?)
+        Ok(self.postcard().collect_str(value)?)
     }
 }
 

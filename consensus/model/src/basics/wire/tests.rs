@@ -119,7 +119,7 @@ proptest! {
     fn the_first_form_is_postcard(value in everything(), name: String, at: u64) {
         let value = (value, Before { name, inner: vec![InnerBefore { at }; 2], last: 1 }, KindBefore::One(9));
         let bytes = encode(Form::First, &value).unwrap();
-        prop_assert_eq!(&bytes[1..], postcard::to_stdvec(&value).unwrap());
+        prop_assert_eq!(&bytes[1..], postcard::to_vec(&value).unwrap());
         prop_assert_eq!(decode_exact::<(Everything, Before, KindBefore)>(&bytes).unwrap(), value);
     }
 

@@ -30,7 +30,7 @@ fn is_replaceable(order: &Order, footprints: &[Footprint]) -> bool {
 /// Steps that set the same fields have the same digest, such as two versions of an add-on. Others must be equal.
 pub(crate) fn changes(order: &Order, footprints: &[Footprint]) -> Option<Digest> {
     let bytes = match is_replaceable(order, footprints) {
-        true => postcard::to_stdvec(footprints).ok(),
+        true => postcard::to_vec(footprints).ok(),
         false => serde_json::to_vec(&order.steps).ok().filter(|_| !order.steps.is_empty()),
     };
     bytes.map(|bytes| Digest(Sha256::digest(bytes).into()))

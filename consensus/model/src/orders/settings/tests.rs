@@ -225,7 +225,7 @@ proptest! {
             let json = serde_json::to_vec(chosen).unwrap();
             prop_assert_eq!(&serde_json::from_slice::<ChosenSettings>(&json).unwrap(), chosen);
         }
-        let bytes = postcard::to_stdvec(&settings).unwrap();
+        let bytes = postcard::to_vec(&settings).unwrap();
         prop_assert_eq!(&postcard::from_bytes::<Settings>(&bytes).unwrap(), &settings);
         let networks = settings.networks();
         for (n, (_, one)) in networks.iter().enumerate() {

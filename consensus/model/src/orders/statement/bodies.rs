@@ -361,6 +361,6 @@ pub struct SealAad {
 impl SealAad {
     /// The PAE that enters the cipher as associated data.
     pub fn to_bytes(&self) -> Vec<u8> {
-        pae(SEAL_TYPE, &postcard::to_stdvec(self).unwrap_or_default())
+        pae(SEAL_TYPE, &postcard::to_vec(self).unwrap_or_default())
     }
 }

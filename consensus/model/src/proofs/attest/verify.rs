@@ -198,7 +198,7 @@ impl Verifier {
         let trust = self.trust.insert(trust);
         let signed = proof.checkpoint.as_ref().ok_or(Unverified::None)?;
         let founding = proof.founding.as_ref().ok_or(Unverified::None)?;
-        let grounds = postcard::to_stdvec(&(trust.head(), founding, &proof.roster, &proof.voters));
+        let grounds = postcard::to_vec(&(trust.head(), founding, &proof.roster, &proof.voters));
         let digest = Digest(Sha256::digest(grounds.map_err(|e| Unverified::Form(e.to_string()))?).into());
         let proved = match self.voters.take().filter(|known| known.proof == digest) {
             Some(proved) => proved,

@@ -274,9 +274,8 @@ impl SiteState {
     ///
     /// The format is that of the site's feature level, so that a node can return to an older agent.
     pub fn to_snapshot(&self) -> Vec<u8> {
-        let permits = self
-            .uses_permits()
-            .then(|| postcard::to_stdvec(&(WITH_PERMITS, &self.permits)).unwrap_or_default());
+        let permits =
+            self.uses_permits().then(|| postcard::to_vec(&(WITH_PERMITS, &self.permits)).unwrap_or_default());
         self.append_without_permits(permits.unwrap_or_default())
     }
 
@@ -294,17 +293,15 @@ impl SiteState {
     /// Reads a snapshot that this node wrote itself; its checksum was checked by the caller.
     pub fn from_own_snapshot(bytes: &[u8]) -> Result<Self, SnapshotError> {
         let malformed = |e: String| SnapshotError::Malformed(e);
+        let unreadable = |e| malformed(crate::basics::wire::describe(&e).into());
         let (permits, bytes) = match bytes {
-            [WITH_PERMITS, rest @ ..] => {
-                postcard::take_from_bytes(rest).map_err(|e| malformed(e.to_string()))?
-            }
+            [WITH_PERMITS, rest @ ..] => postcard::take_from_bytes(rest).map_err(unreadable)?,
             _ => (permits::Permits::default(), bytes),
         };
         // The first byte: what follows it may be of another form.
         let (level, body) = match bytes.first() {
             Some(&LEVELLED) => {
-                let head =
-                    postcard::take_from_bytes::<(u8, u32)>(bytes).map_err(|e| malformed(e.to_string()))?;
+                let head = postcard::take_from_bytes::<(u8, u32)>(bytes).map_err(unreadable)?;
                 (head.0.1, head.1)
             }
             Some(&FORMAT) | None => (1, bytes),

@@ -208,7 +208,7 @@ mod tests {
     use crate::site::state::{LiveIntent, NodePhase, Quarantine, Tombstone};
 
     fn size<T: serde::Serialize>(value: &T) -> usize {
-        postcard::to_stdvec(value).unwrap().len()
+        postcard::to_vec(value).unwrap().len()
     }
 
     /// The longest values that there can be.

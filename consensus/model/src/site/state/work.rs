@@ -211,7 +211,8 @@ impl SiteState {
         if command.incarnation > record.said.0 + 1_000_000 {
             return Err("the incarnation jumps".into());
         }
-        let result: NodeResult = postcard::from_bytes(&command.result).map_err(|e| format!("result: {e}"))?;
+        let result: NodeResult = postcard::from_bytes(&command.result)
+            .map_err(|e| format!("result: {}", crate::basics::wire::describe(&e)))?;
         let text = match result {
             NodeResult::Hello { seal_key, address } => self.hello(&command, &seal_key, &address)?,
             NodeResult::Done { .. } if command.stage == Stage::Upgrade as u8 => {

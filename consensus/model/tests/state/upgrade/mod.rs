@@ -156,7 +156,7 @@ impl Fleet {
             sequence: self.said,
             assignment: order.digest(),
             stage: AGENT_STAGE,
-            result: postcard::to_stdvec(result).unwrap(),
+            result: postcard::to_vec(result).unwrap(),
         };
         self.site.propose(Command::Node(command.sign(&key(seed)).to_bytes()))
     }

@@ -163,8 +163,7 @@ async fn certificates_fit_their_authority_and_stay_until_they_lack_a_name() {
         let all = [public(&cluster), secret(&cluster, "crt"), secret(&cluster, "key")];
         let [authority, own] =
             [&all[0], &all[1]].map(|pem| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap());
-        let (mut roots, provider) =
-            (rustls::RootCertStore::empty(), rustls::crypto::ring::default_provider());
+        let (mut roots, provider) = (rustls::RootCertStore::empty(), crate::security::tls::pki::provider());
         roots.add(authority).unwrap();
         let key = PrivateKeyDer::from_pem_slice(all[2].as_bytes()).unwrap();
         assert!(matches!(key, PrivateKeyDer::Pkcs1(_)));
@@ -172,8 +171,7 @@ async fn certificates_fit_their_authority_and_stay_until_they_lack_a_name() {
             .unwrap()
             .keys_match()
             .unwrap();
-        let verifier =
-            WebPkiServerVerifier::builder_with_provider(roots.into(), provider.into()).build().unwrap();
+        let verifier = WebPkiServerVerifier::builder_with_provider(roots.into(), provider).build().unwrap();
         for name in names {
             verifier
                 .verify_server_cert(&own, &[], &(*name).try_into().unwrap(), &[], UnixTime::now())

@@ -191,7 +191,7 @@ impl SiteState {
             return self.close_order(seq, Progress::Failed, "the site is in none of its waves", events).ok();
         }
         let open = self.order_mut(seq).ok()?;
-        open.bytes += postcard::to_stdvec(proof).ok()?.len();
+        open.bytes += postcard::to_vec(proof).ok()?.len();
         open.part = Some(proof.clone());
         open.fill(order, Some(&part));
         self.fail_if_overfull(seq, events).ok()
