@@ -3,13 +3,16 @@
 mod messages;
 
 use std::collections::BTreeSet;
+use std::future::ready;
 use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
 
-use futures::{Stream, TryStreamExt as _};
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::address::AddressAttribute;
 use rtnetlink::packet_route::neighbour::{NeighbourMessage, NeighbourState};
 use rtnetlink::packet_route::route::RouteMessage;
+use rtnetlink::proto::NetlinkProtoError;
 use rtnetlink::{Error, Handle, LinkUnspec, NeighbourMessageBuilder};
 use rustix::io::Errno;
 use tokio::task::AbortHandle;
@@ -18,7 +21,9 @@ use crate::network::plan::{Actual, BRIDGE, Change, DEVICE, LINK_LOCAL, LinkState
 use messages::{destination, device, forward, hardware, link, link_local_block, on_link, route};
 
 /// How often a list is asked for while the kernel reports that it changed meanwhile, as it does when pods start or stop.
-const DUMP_ATTEMPTS: u32 = 20;
+const DUMP_ATTEMPTS: u32 = 100;
+/// Pause between those attempts.
+const DUMP_PAUSE: Duration = Duration::from_millis(20);
 
 /// Why the kernel's network cannot be read or changed.
 #[derive(Debug, thiserror::Error)]
@@ -79,15 +84,22 @@ fn refused<T>(doing: impl Into<String>) -> impl FnOnce(Error) -> Result<T, Kerne
     move |source| Err(KernelError::Refused { doing: doing.into(), source })
 }
 
-/// Collects a list of the kernel, and begins again if it changed while it was read.
+/// Collects a list of the kernel, and begins again if it changed while it was read. An entry that cannot be parsed, such as a
+/// link whose name is not UTF-8, is not qb's and is left out.
 async fn dump<T, S: Stream<Item = Result<T, Error>>>(ask: impl Fn() -> S) -> Result<Vec<T>, Error> {
+    let is_parsed = |entry: &Result<T, Error>| {
+        ready(!matches!(entry, Err(Error::NetlinkProtoError(NetlinkProtoError::MalformedMessage { .. }))))
+    };
     for _ in 1..DUMP_ATTEMPTS {
-        match ask().try_collect().await {
+        match ask().filter(is_parsed).try_collect().await {
             Err(Error::IncompleteDump) => {}
+            // The kernel still sends the rest of the list that was given up.
+            Err(Error::NetlinkError(e)) if Errno::from_io_error(&e.to_io()) == Some(Errno::BUSY) => {}
             ended => return ended,
         }
+        tokio::time::sleep(DUMP_PAUSE).await;
     }
-    ask().try_collect().await
+    ask().filter(is_parsed).try_collect().await
 }
 
 impl Kernel {

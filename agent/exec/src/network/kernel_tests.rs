@@ -237,3 +237,32 @@ fn links_go_by_name_once() {
         assert!(names.iter().all(|(name, _)| name != "cni0" && name != "veth1"), "{names:?}");
     });
 }
+
+#[test]
+fn a_link_whose_name_is_not_utf8_hides_no_other() {
+    let net = Net::new("latin1");
+    tool("sh", &["-c", &format!(r"ip -n {} link add $(printf 'b\374ro') type bridge", net.0)]);
+    net.ip("link add later type bridge");
+    let links = net.run(async |kernel| kernel.links().await.unwrap());
+    assert!(links.iter().any(|link| link.name == "later"), "{links:?}");
+}
+
+#[test]
+fn lists_are_whole_while_pods_come_and_go() {
+    let net = Net::new("churn");
+    let batch = |lines: &str| format!("for n in $(seq 100); do {lines}; done | ip -n {} -batch -", net.0);
+    tool("sh", &["-c", &batch("echo link add stays$n type veth peer name stays-too$n")]);
+    let churn = batch("echo link add pod$n type veth peer name peer$n; echo link del pod$n");
+    std::thread::scope(|scope| {
+        let pods = scope.spawn(|| tool("sh", &["-c", &churn]));
+        net.run(async |kernel| {
+            loop {
+                let links = kernel.links().await.unwrap();
+                assert_eq!(links.iter().filter(|link| link.name.starts_with("stays")).count(), 200);
+                if pods.is_finished() {
+                    break;
+                }
+            }
+        });
+    });
+}

@@ -23,12 +23,12 @@ const PROTOCOL: RouteProtocol = RouteProtocol::Other(113);
 const BLOCK_PRIORITY: u32 = 4096;
 
 pub(super) fn on_link(to: Subnet, index: u32) -> RouteMessageBuilder<Ipv4Addr> {
-    let route = RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(to.address, to.bits);
+    let route = RouteMessageBuilder::<Ipv4Addr>::new_static().destination_prefix(to.address, to.bits);
     route.output_interface(index).protocol(PROTOCOL)
 }
 
 pub(super) fn link_local_block() -> RouteMessage {
-    let route = RouteMessageBuilder::<Ipv4Addr>::new();
+    let route = RouteMessageBuilder::<Ipv4Addr>::new_static();
     let route = route.destination_prefix(LINK_LOCAL.address, LINK_LOCAL.bits).kind(RouteType::Unreachable);
     route.protocol(PROTOCOL).priority(BLOCK_PRIORITY).build()
 }
