@@ -588,8 +588,8 @@ bench-waits *ARGS: build
     @.ci/packages
     QB_BIN_DIR="$PWD/target/portable" target/debug/qb-bench waits "$@"
 
-# libFuzzer on one decoder, a file of fuzz/fuzz_targets; needs a nightly toolchain and cargo-fuzz
+# libFuzzer on one decoder, a file of fuzz/fuzz_targets; needs cargo-fuzz
 [group('measure and search')]
 fuzz TARGET *ARGS:
     QB_FUZZ_CORPUS="$PWD/fuzz/corpus" just test-decoders 0
-    QB_FUZZ_SITE="$PWD/fuzz/corpus/snapshot/0" cargo +nightly fuzz run {{ TARGET }} -- {{ ARGS }}
+    QB_FUZZ_SITE="$PWD/fuzz/corpus/snapshot/0" RUSTC_BOOTSTRAP=1 cargo fuzz run {{ TARGET }} -- {{ ARGS }}
