@@ -25,8 +25,11 @@ type Counts = Arc<[AtomicU32; 2]>;
 
 /// An authority as PEM, and TLS with a certificate of it.
 fn authority() -> Result<(String, TlsAcceptor)> {
-    let (own, key, mut parameters) =
-        (KeyPair::generate()?, KeyPair::generate()?, CertificateParams::default());
+    let (own, key, mut parameters) = (
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+        CertificateParams::default(),
+    );
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let issuer = Issuer::from_params(&parameters, &own);
     let chain =

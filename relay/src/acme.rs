@@ -124,8 +124,10 @@ async fn account(acme: &AcmeConfig, state: &Path) -> Result<Account> {
 
 /// The certificate that answers a challenge.
 fn answer(host: &str, digest: &[u8]) -> Result<CertifiedKey> {
-    let (mut parameters, key) =
-        (rcgen::CertificateParams::new([host.to_owned()])?, rcgen::KeyPair::generate()?);
+    let (mut parameters, key) = (
+        rcgen::CertificateParams::new([host.to_owned()])?,
+        rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+    );
     parameters.custom_extensions = vec![rcgen::CustomExtension::new_acme_identifier(digest)];
     let signer = rustls::crypto::ring::sign::any_supported_type(
         &PrivatePkcs8KeyDer::from(key.serialize_der()).into(),

@@ -102,12 +102,12 @@ async fn pass_on(near: impl AsyncRead + AsyncWrite, far: TcpStream, edit: Arc<At
 #[tokio::test]
 async fn a_trusted_tls_proxy_is_reported_and_used_only_if_allowed() {
     let mut world = World::new().await;
-    let ca_key = rcgen::KeyPair::generate().unwrap();
+    let ca_key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut ca = rcgen::CertificateParams::new(vec![]).unwrap();
     ca.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     ca.distinguished_name.push(rcgen::DnType::CommonName, "Initech Web Filter");
     let bundle = ca.self_signed(&ca_key).unwrap().pem();
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let issuer = rcgen::Issuer::new(ca, ca_key);
     let certificate = rcgen::CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
     let certificate = certificate.signed_by(&key, &issuer).unwrap();

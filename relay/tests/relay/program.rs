@@ -224,7 +224,7 @@ impl Program {
 
 /// Writes `tls.crt` and `tls.key` for `localhost` into a directory, valid from 2020 until this many hours from now.
 pub(crate) fn write_certificate(dir: &Path, hours: i64) -> rcgen::Certificate {
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
     let until = (crate::site::now() / 1_000).checked_add_signed(hours * 3_600).unwrap();
     params.not_before = rcgen::date_time_ymd(2020, 1, 1);

@@ -29,7 +29,7 @@ impl Issuer {
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = KeyPair::generate().context("no key")?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).context("no key")?;
         let pem = params.self_signed(&key)?.pem();
         Ok(Self { signer: Signer::new(params, key), pem })
     }
@@ -45,7 +45,7 @@ impl Issuer {
     /// A name is none.
     pub fn issue(&self, names: &[String]) -> Result<Issued> {
         let params = CertificateParams::new(names.to_vec())?;
-        let key = KeyPair::generate().context("no key")?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).context("no key")?;
         let certificate = params.signed_by(&key, &self.signer)?.pem();
         Ok(Issued { certificate, key: key.serialize_pem() })
     }

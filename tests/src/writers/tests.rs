@@ -44,13 +44,13 @@ struct StandIn {
 }
 
 fn pem(params: &CertificateParams, issuer: &Issuer<'_, &KeyPair>) -> (String, String) {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     (params.signed_by(&key, issuer).unwrap().pem(), key.serialize_pem())
 }
 
 /// A client's credentials, and a server that asks for them.
 fn certificates() -> (Credentials, TlsAcceptor) {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let authority = params.self_signed(&key).unwrap();

@@ -57,7 +57,8 @@ const EVENTS: [[&str; 3]; 7] = [
 /// A kubelet's certificate and key, as they are a year after they were made. It ends in so many days.
 fn certificate(host: &Host, days: u32) -> Result<String> {
     const DAY: Duration = Duration::from_secs(86_400);
-    let (key, mut params) = (rcgen::KeyPair::generate()?, rcgen::CertificateParams::default());
+    let (key, mut params) =
+        (rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?, rcgen::CertificateParams::default());
     params.distinguished_name.push(rcgen::DnType::CommonName, format!("system:node:{}", host.name()));
     params.not_before = (SystemTime::now() - DAY * 365).into();
     params.not_after = (SystemTime::now() + DAY * days).into();

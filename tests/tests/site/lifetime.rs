@@ -105,8 +105,10 @@ fn an_old_order_is_released_and_a_new_door_is_proved_after_the_state_has_dropped
 
 /// Writes a certificate that is valid from 2020 until that year, and its key.
 fn certificate(site: &Site, until: i32) -> Result<()> {
-    let (key, mut params) =
-        (rcgen::KeyPair::generate()?, rcgen::CertificateParams::new(["lyon.test".into()])?);
+    let (key, mut params) = (
+        rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+        rcgen::CertificateParams::new(["lyon.test".into()])?,
+    );
     (params.not_before, params.not_after) =
         (rcgen::date_time_ymd(2020, 1, 1), rcgen::date_time_ymd(until, 1, 1));
     fs::write(site.dir.join("door.pem"), params.self_signed(&key)?.pem())?;

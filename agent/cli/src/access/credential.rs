@@ -89,7 +89,7 @@ pub fn cached(ctx: &Ctx, current: &CurrentSite, cluster: &Name) -> Result<Option
 /// The site issues no certificate, or the cache cannot be written.
 pub async fn request(session: &mut Session<'_>, cluster: &Name) -> Result<Credential, CliError> {
     let failed = |e: rcgen::Error| CliError::failed(format!("Cannot create a private key: {e}."));
-    let key = KeyPair::generate().map_err(failed)?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)?;
     let mut params = CertificateParams::default();
     // The site decides on name and groups.
     params.distinguished_name = DistinguishedName::new();

@@ -22,7 +22,8 @@ struct Made {
 }
 
 fn made(seed: u8, site: SiteId, not_after: Millis, spki: Option<Digest>) -> Made {
-    let (signer, key) = (SecretKey::from_bytes(&[seed; 32]), KeyPair::generate().unwrap());
+    let (signer, key) =
+        (SecretKey::from_bytes(&[seed; 32]), KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
     let node = NodeId(signer.public_key().0);
     let own = Digest(Sha256::digest(key.subject_public_key_info()).into());
     let record = TlsKeyRecord { v: 1, site, node, spki_sha256: spki.unwrap_or(own), seq: 1, not_after };

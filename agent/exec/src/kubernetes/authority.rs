@@ -82,7 +82,7 @@ impl Authority {
             let epoch = rcgen::date_time_ymd(1970, 1, 1);
             params.not_before = epoch + Duration::from_millis(now.0.saturating_sub(EARLIER_MS));
             params.not_after = epoch + Duration::from_millis(now.0 + valid_ms);
-            let own = KeyPair::generate()?;
+            let own = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
             Ok(params.signed_by(&own, &issuer)?.pem() + &Zeroizing::new(own.serialize_pem()))
         };
         sign().map(Zeroizing::new).map_err(|e| {

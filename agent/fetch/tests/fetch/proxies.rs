@@ -12,11 +12,11 @@ use crate::common::{fetch, fetcher_with};
 /// An https server that sends `f`, and the certificate of its issuer. Its name is `files.example`, which only the
 /// proxy knows.
 async fn https() -> (u16, String) {
-    let issuer_key = rcgen::KeyPair::generate().unwrap();
+    let issuer_key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut issuer = rcgen::CertificateParams::new(Vec::new()).unwrap();
     issuer.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     let certificate = issuer.self_signed(&issuer_key).unwrap().pem();
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let names = vec!["files.example".to_owned(), "localhost".to_owned()];
     let issuer = rcgen::Issuer::new(issuer, issuer_key);
     let own = rcgen::CertificateParams::new(names).unwrap().signed_by(&key, &issuer).unwrap();

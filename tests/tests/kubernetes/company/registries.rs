@@ -57,8 +57,10 @@ impl Registry {
         let mut authority = CertificateParams::default();
         authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         authority.distinguished_name.push(DnType::CommonName, "The company");
-        let (authority, key) =
-            (CertifiedIssuer::self_signed(authority, KeyPair::generate()?)?, KeyPair::generate()?);
+        let (authority, key) = (
+            CertifiedIssuer::self_signed(authority, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?)?,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+        );
         let own =
             CertificateParams::new([address(MACHINE), BEHIND.to_owned()])?.signed_by(&key, &authority)?;
         fs::write(file("tls.crt"), own.pem())?;

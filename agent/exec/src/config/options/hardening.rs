@@ -97,7 +97,11 @@ mod tests {
             let mut params =
                 rcgen::CertificateParams::new(Vec::from_iter(names.split(' ').map(str::to_owned))).unwrap();
             params.distinguished_name.push(rcgen::DnType::CommonName, format!("system:node:{common}"));
-            let pem = params.serialize_request(&rcgen::KeyPair::generate().unwrap()).unwrap().pem().unwrap();
+            let pem = params
+                .serialize_request(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+                .unwrap()
+                .pem()
+                .unwrap();
             let request =
                 json!({"spec": {"username": format!("system:node:{user}"), "request": STANDARD.encode(pem)}});
             let mut request: CertificateSigningRequest = serde_json::from_value(request).unwrap();

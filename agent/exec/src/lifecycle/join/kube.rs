@@ -208,7 +208,7 @@ fn read(dir: &Dir, name: &str) -> Result<Option<Zeroizing<String>>, StepError> {
 /// Makes the certificate and key with which a node can request its own certificate.
 fn bootstrapper(authority: &str, authority_key: &str, node: &str) -> Result<(String, String), PkiError> {
     let issuer = Issuer::from_ca_cert_pem(authority, pki::signing_key(authority_key)?)?;
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut params = CertificateParams::new(Vec::new())?;
     let now = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_millis(clock::now().0);
     params.not_before = now - EARLIER;

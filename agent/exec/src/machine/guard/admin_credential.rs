@@ -97,8 +97,10 @@ mod tests {
             "users:\n- user:\n    client-certificate-data: x\n    client-key-data: y\nkind: Config\n";
         assert_eq!(is_in_masters(config), None);
         for (group, expected) in [("system:masters", true), (LIMITED.0, false)] {
-            let (key, mut params) =
-                (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::default());
+            let (key, mut params) = (
+                rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+                rcgen::CertificateParams::default(),
+            );
             params.distinguished_name.push(rcgen::DnType::OrganizationName, group);
             let pem = params.self_signed(&key).unwrap().pem() + &key.serialize_pem();
             let new = with_certificate(config, &pem).unwrap();

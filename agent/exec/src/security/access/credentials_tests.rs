@@ -74,7 +74,7 @@ impl Machine {
 }
 
 fn request_for(params: CertificateParams) -> Vec<u8> {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     params.serialize_request(&key).unwrap().der().to_vec()
 }
 

@@ -124,7 +124,7 @@ impl Site {
         });
         let login =
             sso::Credential::new(secret.public_key(), Some(site), &example::token(1, &claims)).unwrap();
-        let pair = KeyPair::generate().unwrap();
+        let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let request = CertificateParams::default().serialize_request(&pair).unwrap().der().to_vec();
         let mut grant: Envelope = Grant {
             v: 1,

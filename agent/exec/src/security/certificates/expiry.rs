@@ -136,7 +136,7 @@ pub(crate) mod tests {
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.not_before = SystemTime::UNIX_EPOCH.into();
         params.not_after = (SystemTime::UNIX_EPOCH + Duration::from_millis(at.0)).into();
-        params.self_signed(&KeyPair::generate().unwrap()).unwrap().pem()
+        params.self_signed(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).unwrap().pem()
     }
 
     /// Everything that kubeadm writes, ending then.

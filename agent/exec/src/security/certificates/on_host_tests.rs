@@ -282,7 +282,9 @@ fn an_interrupted_renewal_neither_blocks_nor_undoes_a_change_of_address() {
         }
         for name in SERVING {
             let params = rcgen::CertificateParams::new(vec![old.to_string()]).unwrap();
-            let certificate = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+            let certificate = params
+                .self_signed(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+                .unwrap();
             fs::write(at(name), certificate.pem()).unwrap();
         }
         let admin = format!("{}    server: https://{old}:6443\n", read("admin.conf"));

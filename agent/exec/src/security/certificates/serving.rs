@@ -109,7 +109,9 @@ mod tests {
     fn a_copy_differs_in_names_and_serial_number_only() {
         let authority = Authority::for_test();
         let params = CertificateParams::new(["kubernetes".to_owned()]).unwrap();
-        let old = authority.sign(&params, &KeyPair::generate().unwrap()).unwrap() + &authority.certificate;
+        let old =
+            authority.sign(&params, &KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).unwrap()
+                + &authority.certificate;
         let wanted = ["kubernetes", "10.0.0.1", "fd00::5", "api.example.com"].map(str::to_owned);
         let new = with_names(&old, &wanted, &authority).unwrap();
         assert_eq!(names(&new).unwrap(), wanted);

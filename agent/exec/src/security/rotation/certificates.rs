@@ -82,8 +82,10 @@ pub(super) fn reissue(old: &str, authority: (&str, &str), now: Millis) -> Result
         let epoch = rcgen::date_time_ymd(1970, 1, 1);
         params.not_before = epoch + Duration::from_millis(now.0.saturating_sub(VALID_MS.0));
         params.not_after = epoch + Duration::from_millis(now.0 + VALID_MS.1);
-        let (issuer, key) =
-            (Issuer::from_ca_cert_pem(authority.0, pki::signing_key(authority.1)?)?, KeyPair::generate()?);
+        let (issuer, key) = (
+            Issuer::from_ca_cert_pem(authority.0, pki::signing_key(authority.1)?)?,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+        );
         Ok((params.signed_by(&key, &issuer)?.pem(), Zeroizing::new(key.serialize_pem())))
     };
     make().map_err(failed)
@@ -92,7 +94,7 @@ pub(super) fn reissue(old: &str, authority: (&str, &str), now: Millis) -> Result
 /// A request for a certificate like `old`, with a new key.
 pub(super) fn request(old: &str) -> Result<WithKey, StepError> {
     let make = || -> Result<WithKey, PkiError> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         Ok((like(old)?.serialize_request(&key)?.pem()?, Zeroizing::new(key.serialize_pem())))
     };
     make().map_err(failed)

@@ -53,7 +53,7 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 
 /// A new key, PEM.
 pub(crate) fn new_key() -> Result<SecretString, PkiError> {
-    Ok(KeyPair::generate()?.serialize_pem().into())
+    Ok(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?.serialize_pem().into())
 }
 
 /// Parses the private key of an authority, PEM. kubeadm writes RSA keys as PKCS #1, which the certificate library does
@@ -101,7 +101,7 @@ pub(crate) fn authority(name: &str, key: &SecretString) -> Result<String, PkiErr
 pub(crate) fn serving(name: &str, authority_key: &SecretString, address: IpAddr) -> Result<Pair, PkiError> {
     let params = authority_params(name)?;
     let issuer = Issuer::from_params(&params, KeyPair::from_pem(authority_key.expose_secret())?);
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut params = CertificateParams::new(Vec::new())?;
     validity(&mut params);
     params.distinguished_name.push(DnType::CommonName, "API server (rehearsal)");
@@ -114,7 +114,7 @@ pub(crate) fn serving(name: &str, authority_key: &SecretString, address: IpAddr)
 
 /// Makes a self-signed serving certificate for a host name.
 pub(crate) fn self_signed_serving(host: &str) -> Result<Pair, PkiError> {
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut params = CertificateParams::new(vec![host.to_owned()])?;
     validity(&mut params);
     params.distinguished_name.push(DnType::CommonName, host);

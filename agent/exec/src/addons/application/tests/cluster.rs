@@ -102,7 +102,7 @@ impl Cluster {
         });
         write(&root.join(ADMIN), config.to_string());
         write(&temp.path().join("tokens"), "invented,admin,1,system:masters");
-        let key = rcgen::KeyPair::generate().unwrap();
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         write(&temp.path().join("key"), key.serialize_pem() + &key.public_key_pem());
         let (mut cluster, etcd) =
             (Self { servers: Vec::new(), host, temp }, format!("http://127.0.0.1:{etcd}"));
