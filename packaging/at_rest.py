@@ -20,7 +20,7 @@ import time
 from pathlib import Path
 
 #: Bytes of unused code that may be taken in to save one pattern. More gives a shorter list, and takes more memory.
-PATTERN_BYTES = 8000
+PATTERN_BYTES = 1000
 #: Requests of ptrace, its option to follow new threads, and the flag of waitpid for all threads.
 CONTINUE, GET_REGISTERS, SET_REGISTERS, SEIZE, INTERRUPT = 7, 12, 13, 0x4206, 0x4207
 TRACE_CLONE, ALL_THREADS = 8, 0x40000000
@@ -32,17 +32,21 @@ BREAKPOINT = 0xCC
 Functions = dict[int, tuple[str, int]]
 
 
+def pattern(symbol: str) -> str:
+    """A v0 symbol with wildcards for what changes between builds: hashes of crates, and offsets behind them."""
+    symbol = re.sub(r"Cs[0-9A-Za-z]{8,11}_", "Cs*_", symbol)
+    return re.sub(r"B([0-9A-Za-z]{1,3})_", lambda offset: f"B{'?' * len(offset[1])}_", symbol)
+
+
 def functions(program: str) -> Functions:
-    """The Rust functions of a program. Names end before their first hash, which changes from build to build."""
+    """The Rust functions of a program, each with the pattern of its name."""
     found = {}
     for line in subprocess.check_output(["nm", "--defined-only", "--print-size", program], text=True).splitlines():
-        match = re.match(r"(\w+) (\w+) [tT] (_R|_ZN.*?17h(?=[0-9a-f]{16}E))", line)
+        match = re.match(r"(\w+) (\w+) [tT] (_R\w+)", line)
         if match:
-            found[int(match[1], 16)] = (match[3], int(match[2], 16))
+            found[int(match[1], 16)] = (pattern(match[3]), int(match[2], 16))
     if not found:
-        raise SystemExit(f"{program} has no symbols: build it with the profile `release`")
-    if not any(name.startswith("_ZN") for name, _ in found.values()):
-        raise SystemExit(f"{program} has only v0 names, which cannot be ordered: build it with Rust 1.96 or older")
+        raise SystemExit(f"{program} has no symbols: build it as packaging/README.md says")
     return found
 
 
@@ -105,7 +109,7 @@ def record(pid: int, addresses: set[int], seconds: int) -> set[int]:
 
 
 def prefixes(known: Functions, reached: set[int]) -> list[str]:
-    """Few beginnings of names that cover the reached functions and little else."""
+    """Few beginnings of names that cover the reached functions and little else. Wildcards count as plain text."""
     ordered = sorted(known.values())
     names, sums = [name for name, _ in ordered], [0, *itertools.accumulate(size for _, size in ordered)]
 
@@ -140,7 +144,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", help="the program that the processes run, with its symbols")
     parser.add_argument("pids", type=int, nargs="+", help="the processes, first the one that needs least")
-    parser.add_argument("--seconds", type=int, default=130, help="how long each is recorded")
+    parser.add_argument("--seconds", type=int, default=190, help="how long each is recorded")
     given = parser.parse_args()
     known = functions(given.program)
     for pid in given.pids:
