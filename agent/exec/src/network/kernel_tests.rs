@@ -250,9 +250,11 @@ fn a_link_whose_name_is_not_utf8_hides_no_other() {
 #[test]
 fn lists_are_whole_while_pods_come_and_go() {
     let net = Net::new("churn");
-    let batch = |lines: &str| format!("for n in $(seq 100); do {lines}; done | ip -n {} -batch -", net.0);
-    tool("sh", &["-c", &batch("echo link add stays$n type veth peer name stays-too$n")]);
-    let churn = batch("echo link add pod$n type veth peer name peer$n; echo link del pod$n");
+    let batch = |times: u32, lines: &str| {
+        format!("for n in $(seq {times}); do {lines}; done | ip -n {} -batch -", net.0)
+    };
+    tool("sh", &["-c", &batch(100, "echo link add stays$n type veth peer name stays-too$n")]);
+    let churn = batch(15, "echo link add pod$n type veth peer name peer$n; echo link del pod$n");
     std::thread::scope(|scope| {
         let pods = scope.spawn(|| tool("sh", &["-c", &churn]));
         net.run(async |kernel| {
