@@ -146,6 +146,8 @@ impl Session {
     /// balancer must stop.
     async fn run(mut self, balancer: &mut Balancer, mut current: Backends, listener: TcpListener) -> bool {
         tracing::info!(listen = %self.listen, cluster = %current.cluster, "the balancer of API servers listens");
+        // Without a server to probe, nothing else would report that the port is open.
+        self.judge(balancer, &current);
         let mut tick = interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let continues = loop {

@@ -103,7 +103,11 @@ async fn free_port() -> SocketAddr {
 
 impl Running {
     async fn start(first: Option<Backends>) -> Self {
-        let at = free_port().await;
+        let mut at = free_port().await;
+        // The kernel may give out the port of a server that is down.
+        while first.as_ref().is_some_and(|first| first.backends.contains(&at)) {
+            at = free_port().await;
+        }
         let running = Self::start_at(at, first.clone());
         if first.is_some() {
             running.wait_until("the port open", |view| view.listens == Some(at)).await;
@@ -323,6 +327,13 @@ async fn with_nobody_up_a_connection_waits_and_is_served_when_somebody_comes() {
     let mut waits = run.client().await;
     run.backends.send_replace(Some(backends(&[come.at])));
     assert_eq!(within("an answer", ask(&mut waits)).await.unwrap(), b'c');
+    run.end().await;
+}
+
+#[tokio::test]
+async fn a_port_that_opens_without_servers_is_reported() {
+    let run = Running::start(Some(backends(&[]))).await;
+    assert_eq!(run.view.borrow().listens, Some(run.at));
     run.end().await;
 }
 
