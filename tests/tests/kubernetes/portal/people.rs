@@ -80,6 +80,9 @@ pub(super) fn grant(p: &mut Portal<'_>) -> Result<()> {
 
     let dev = sign_in(p, "dev", "")?;
     dev.shows(LATE, &format!("qb kubectl {CLUSTER} -- get pods -n shop"))?;
-    ensure!(!dev.text()?.contains(&p.host.name()), "a developer sees the site's machines");
+    // Whole words, since the fingerprint of the login's key can contain a name as short as `h2`.
+    let text = dev.text()?;
+    let names_host = text.split(|c: char| !c.is_alphanumeric()).any(|word| word == p.host.name());
+    ensure!(!names_host, "a developer sees the site's machines: {text}");
     check_and_photograph(&dev, "developer")
 }
