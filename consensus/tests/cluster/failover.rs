@@ -93,6 +93,7 @@ async fn write_at_successor(site: &Site, old: u8) {
 async fn a_leader_that_falls_silent_is_replaced_without_the_timers() {
     let site = Site::voters_with(3, endless()).await;
     site.write(b"before").await;
+    site.all_have(b"before").await;
     let old = site.leader().await;
     site.silence(old, true);
     write_at_successor(&site, old).await;
@@ -135,6 +136,7 @@ async fn a_leader_that_was_replaced_answers_no_reads() {
     // By these timers its lease would last: it says nothing, since others are heard before it ends.
     let site = Site::voters_with(3, endless()).await;
     site.write(b"before").await;
+    site.all_have(b"before").await;
     let old = site.leader().await;
     site.silence(old, true);
     eventually("another leader", async || (1..=3).find(|n| *n != old && site.view(*n).role == Role::Leader))
