@@ -1,5 +1,5 @@
 //! Seeded mutations for decoders, on any toolchain. Each crate's tests compile this file in; `fuzz/` feeds the
-//! same functions to libFuzzer, which needs a nightly compiler.
+//! same functions to libFuzzer, which needs unstable compiler options.
 //!
 //! `QB_FUZZ_RUNS=n` makes n inputs for each decoder. What fails is printed in hex: it belongs into
 //! `fuzz/kept/DECODER.hex`, one input a line, which every run tries first.
