@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::basics::ids::{Digest, Generation, Millis, NodeId, PublicKey, SiteId, Version};
-use crate::judgement::trust::TrustEntry;
+use crate::judgement::trust::{TrustEntry, TrustState};
 use crate::orders::action::Action;
 use crate::site::assignment::{AssignmentError, Citation, signed_intent, trusted};
 
@@ -65,7 +65,7 @@ pub struct AgentFloor {
     pub trust_head: Digest,
 }
 
-/// An order whose signed intent was verified. Only [`verify_agent_order`] makes one, and the executor
+/// An order whose signed intent was verified. Only [`verify_agent_order_under`] makes one, and the executor
 /// takes nothing else.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VerifiedAgentOrder {
@@ -100,6 +100,20 @@ pub fn verify_agent_order(
     grounds: &AgentGrounds,
     floor: &AgentFloor,
 ) -> Result<VerifiedAgentOrder, AssignmentError> {
+    let trust = trusted(&grounds.charter, &grounds.trust_log, floor.site, &floor.trust_head)?;
+    verify_agent_order_under(&trust, order, grounds, floor)
+}
+
+/// [`verify_agent_order`] under the trust that [`trusted`] has derived from these grounds.
+///
+/// # Errors
+/// The first check that fails.
+pub fn verify_agent_order_under(
+    trust: &TrustState,
+    order: AgentOrder,
+    grounds: &AgentGrounds,
+    floor: &AgentFloor,
+) -> Result<VerifiedAgentOrder, AssignmentError> {
     if order.site != floor.site || order.node != floor.node {
         return Err(AssignmentError::NotForMe);
     }
@@ -107,9 +121,8 @@ pub fn verify_agent_order(
         let (got, floor) = (order.generation, floor.generation);
         return Err(AssignmentError::Stale { got, floor });
     }
-    let trust = trusted(&grounds.charter, &grounds.trust_log, floor.site, &floor.trust_head)?;
     let (envelope, at) = &grounds.upgrade;
-    let intent = signed_intent(envelope, &trust, &order.cites, *at)
+    let intent = signed_intent(envelope, trust, &order.cites, *at)
         .map_err(|why| AssignmentError::Intent { what: "upgrading", why })?;
     implied(&order, &intent.action)?;
     let publishers = trust.publishers().keys().copied().collect();

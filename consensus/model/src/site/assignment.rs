@@ -6,7 +6,9 @@ mod verified;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-pub use verified::{AssignmentError, Floor, Grounds, VerifiedAssignment, trusted, verify};
+pub use verified::{
+    AssignmentError, Floor, Grounds, VerifiedAssignment, trusted, trusted_after, verify, verify_under,
+};
 pub(crate) use verified::{cited, implied, installs, manages, replaces};
 
 use crate::basics::ids::{Digest, Generation, HostName, Millis, Name, NodeId, SiteId, Version};

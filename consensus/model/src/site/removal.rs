@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::basics::ids::{Digest, Generation, Millis, NodeId};
+use crate::judgement::trust::TrustState;
 use crate::orders::action::{Action, NodeRole};
 use crate::site::assignment::{Assignment, AssignmentError, Citation, Floor, Grounds, Member, Stage};
 use crate::site::assignment::{cited, installs, trusted};
@@ -23,7 +24,7 @@ pub struct Removal {
     pub revoked: bool,
 }
 
-/// A verified removal of a node. Only [`verify_removal`] makes one, and the executor accepts nothing else.
+/// A verified removal of a node. Only [`verify_removal_under`] makes one, and the executor accepts nothing else.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VerifiedRemoval {
     order: Assignment,
@@ -59,17 +60,30 @@ pub fn verify_removal(
     grounds: &Grounds,
     floor: &Floor,
 ) -> Result<(VerifiedRemoval, Digest), AssignmentError> {
+    let trust = trusted(&grounds.charter, &grounds.trust_log, floor.site, &floor.trust_head)?;
+    Ok((verify_removal_under(&trust, order, grounds, floor)?, trust.head()))
+}
+
+/// [`verify_removal`] under the trust that [`trusted`] has derived from these grounds.
+///
+/// # Errors
+/// The first check that fails.
+pub fn verify_removal_under(
+    trust: &TrustState,
+    order: Assignment,
+    grounds: &Grounds,
+    floor: &Floor,
+) -> Result<VerifiedRemoval, AssignmentError> {
     if order.site != floor.site || order.node == floor.node || order.stage != Stage::Leave {
         return Err(AssignmentError::NotForMe);
     }
-    let trust = trusted(&grounds.charter, &grounds.trust_log, floor.site, &floor.trust_head)?;
-    let leaves = cited("ordering", &grounds.order, &trust, &order.cites)?;
-    let create = cited("creating", &grounds.create, &trust, &order.created_by)?;
+    let leaves = cited("ordering", &grounds.order, trust, &order.cites)?;
+    let create = cited("creating", &grounds.create, trust, &order.created_by)?;
     installs(&order, &create.action)?;
     removes(&order, &leaves.action, floor.node)?;
     let member = order.member().cloned();
     let member = member.ok_or(AssignmentError::NotImplied("the node is not among the members"))?;
-    Ok((VerifiedRemoval { order, member, action: leaves.action }, trust.head()))
+    Ok(VerifiedRemoval { order, member, action: leaves.action })
 }
 
 /// Whether the intent makes the order's node leave a cluster in which `by` is a control plane member. The deletion of a

@@ -170,16 +170,10 @@ impl Exec {
         let me = self.node().ok_or(NodeError::Unknown).map_err(OrderError::from)?;
         let mut floor = self.0.floor();
         let lowest = floor.for_other(site, request.order.node);
-        let (order, head) = assignment::verify(request.order, &request.grounds, &lowest)
+        let trust =
+            self.accept_trust_log(&mut floor, &request.grounds.charter, &request.grounds.trust_log)?;
+        let order = assignment::verify_under(&trust, request.order, &request.grounds, &lowest)
             .map_err(|e| MintError::Order(e.into()))?;
-        floor
-            .record_trust_log(
-                &self.0.root,
-                site,
-                head,
-                (&request.grounds.charter, &request.grounds.trust_log),
-            )
-            .map_err(OrderError::from)?;
         drop(floor);
         if self.check_order_of_other(order.assignment(), &request.grounds).map_err(OrderError::from)? {
             return Err(MintError::Refused("the node was revoked"));

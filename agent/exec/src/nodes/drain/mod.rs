@@ -32,16 +32,15 @@ pub(crate) mod state;
 mod state_tests;
 pub(crate) mod stored;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use qb_drivers::kube::Node;
 use qb_model::action::{Action, NodeRole};
 use qb_model::assignment::{Assignment, AssignmentError, Grounds};
 use qb_model::basics::driver::capabilities;
-use qb_model::drain::{DrainChoices, DrainKind, DrainOptions};
+use qb_model::drain::{DrainKind, DrainOptions};
 use qb_model::ids::Digest;
-use qb_model::removal::{VerifiedRemoval, verify_removal};
+use qb_model::removal::{VerifiedRemoval, verify_removal_under};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
@@ -53,7 +52,7 @@ use crate::host::jobs::order::{HostJob, Lane, LeavingNode, Work};
 use crate::host::jobs::runner::Task;
 use crate::kubernetes::client::Resource;
 use crate::kubernetes::watch::connect_balanced;
-use crate::security::access::{CitedIntent, TrustGrounds};
+use crate::security::access::CitedIntent;
 use crate::service::exec::Exec;
 use crate::service::exec::{NodeError, OrderError};
 use crate::service::progress::{StageError, StepError, StepProgress, StepState};
@@ -89,35 +88,20 @@ impl Exec {
     /// # Errors
     /// The first check that fails.
     pub fn verify_removal(&self, request: RemovalRequest) -> Result<VerifiedDrain, OrderError> {
-        let policy = self
-            .policy_of_removal(&request)
-            .map_err(|why| AssignmentError::Intent { what: "drain policy", why })?;
-        let site = self.site()?;
-        let me = self.node().ok_or(NodeError::Unknown)?;
-        let inner = Arc::clone(&self.0);
-        let mut floor = inner.floor();
-        // The trust log must not be older than the newest one here. Generations are not compared, since each node has
-        // its own.
+        let (site, me) = (self.site()?, self.node().ok_or(NodeError::Unknown)?);
+        let mut floor = self.0.floor();
+        let trust =
+            self.accept_trust_log(&mut floor, &request.grounds.charter, &request.grounds.trust_log)?;
+        // Generations are not compared, since each node has its own.
         let lowest = floor.for_other(site, me);
-        let (release, head) = verify_removal(request.order, &request.grounds, &lowest)?;
-        floor.record_trust_log(
-            &inner.root,
-            site,
-            head,
-            (&request.grounds.charter, &request.grounds.trust_log),
-        )?;
         drop(floor);
+        let policy = choices::verify_policy(self, request.drain_policy.as_ref(), &trust)
+            .map_err(|why| AssignmentError::Intent { what: "drain policy", why })?;
+        let release = verify_removal_under(&trust, request.order, &request.grounds, &lowest)?;
         self.check_order_of_other(release.order(), &request.grounds)?;
         let chosen = DrainOptions::new(DrainKind::Detach, release.action().drain_choices(), policy);
         let is_revoked = matches!(release.action(), Action::NodeRevoke { .. });
         Ok(VerifiedDrain { release, options: Options { is_revoked, ..chosen.into() } })
-    }
-
-    fn policy_of_removal(&self, request: &RemovalRequest) -> Result<DrainChoices, String> {
-        let Some(policy) = &request.drain_policy else { return Ok(DrainChoices::default()) };
-        let (charter, trust_log) = (request.grounds.charter.clone(), request.grounds.trust_log.clone());
-        let trust = self.admins(&TrustGrounds { charter, trust_log }).map_err(|e| e.to_string())?;
-        choices::verify_policy(self, Some(policy), &trust)
     }
 
     /// Takes a node out of the cluster. If it has to wait, for instance for a disruption budget, that is reported as

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use qb_drivers::access::{Identity, is_granted_to};
-use qb_model::assignment::{AssignmentError, trusted};
+use qb_model::assignment::AssignmentError;
 use qb_model::document::GrantTarget;
 use qb_model::grant::{GrantContext, GrantError, Granted, judge_grant};
 use qb_model::ids::{Digest, Millis, Name};
@@ -164,13 +164,7 @@ impl Exec {
 
     /// Replays the trust log. It must contain the newest one that this node has accepted.
     pub(crate) fn admins(&self, grounds: &TrustGrounds) -> Result<TrustState, AccessError> {
-        let site = self.site().map_err(OrderError::from)?;
-        let mut floor = self.0.floor();
-        let trust = trusted(&grounds.charter, &grounds.trust_log, site, &floor.trust_head(site))?;
-        floor
-            .record_trust_log(&self.0.root, site, trust.head(), (&grounds.charter, &grounds.trust_log))
-            .map_err(OrderError::from)?;
-        Ok(trust)
+        Ok(self.accept_trust_log(&mut self.0.floor(), &grounds.charter, &grounds.trust_log)?)
     }
 }
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use qb_drivers::RelPath;
 use qb_model::assignment::Assignment;
 use qb_model::ids::{Digest, Generation, NodeId, SiteId};
-use qb_model::trust::TrustEntry;
+use qb_model::trust::TrustState;
 use serde::{Deserialize, Serialize};
 
 use crate::host::dir::Dir;
@@ -125,17 +125,11 @@ impl Floor {
         qb_model::assignment::Floor { generation: Generation(0), ..self.for_verification(site, node) }
     }
 
-    /// Stores the head of the trust log under which something was verified. Trust logs without it are refused from now
-    /// on. Fails if the log was compacted by other owners than this node knows.
-    pub(crate) fn record_trust_log(
-        &mut self,
-        root: &Dir,
-        site: SiteId,
-        trust_head: Digest,
-        (charter, log): (&[u8], &[TrustEntry]),
-    ) -> Result<(), FloorError> {
-        super::owners::follow(root, &path_of(OWNERS_FILE), trust_head, charter, log)?;
-        self.change(root, Stored { site: Some(site), trust_head: Some(trust_head), ..self.0 })
+    /// Stores the head of a verified trust log. Trust logs without it are refused from now on. Fails if the log was
+    /// compacted by other owners than this node knows.
+    pub(super) fn record_trust_log(&mut self, root: &Dir, trust: &TrustState) -> Result<(), FloorError> {
+        super::owners::follow(root, &path_of(OWNERS_FILE), trust)?;
+        self.change(root, Stored { site: Some(trust.site()), trust_head: Some(trust.head()), ..self.0 })
     }
 
     /// Stores which node this machine is.

@@ -7,6 +7,7 @@ use parking_lot::{Mutex, MutexGuard};
 use qb_drivers::host_step::NetworkMember;
 use qb_model::grant::UsedGrants;
 use qb_model::ids::{Digest, Name, NodeId};
+use qb_model::trust::TrustState;
 use tokio_util::sync::CancellationToken;
 
 use super::ExecConfig;
@@ -34,6 +35,8 @@ pub(crate) struct Inner {
     /// Locked while an order is carried out.
     pub(crate) running: Arc<tokio::sync::Mutex<()>>,
     pub(super) floor: Mutex<Floor>,
+    /// The last trust log that was accepted since this process started.
+    pub(super) verified_trust: Mutex<Option<TrustState>>,
     /// Locked while a history is read and written.
     pub(super) history_lock: Mutex<()>,
     pub(super) site: Binding,

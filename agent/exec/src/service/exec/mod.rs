@@ -39,6 +39,7 @@ use qb_model::agent_order::{self, AgentFloor, AgentGrounds, AgentOrder, Verified
 use qb_model::assignment::{self, Assignment, Grounds, VerifiedAssignment};
 use qb_model::ids::{Generation, NodeId, SealKey, SiteId};
 use qb_model::statement::{SealKeyRecord, SignedBytes};
+use qb_model::trust::{TrustEntry, TrustState};
 
 use crate::host::cluster_dir::CLUSTERS;
 use crate::host::dir::Dir;
@@ -105,6 +106,7 @@ impl Exec {
             supervisor,
             running,
             floor,
+            verified_trust: Mutex::default(),
             history_lock: Mutex::default(),
             address: Mutex::default(),
             site,
@@ -221,8 +223,8 @@ impl Exec {
         let site = self.site()?;
         self.check_node(node)?;
         let mut floor = self.0.floor();
-        let (verified, head) = assignment::verify(order, grounds, &floor.for_verification(site, node))?;
-        floor.record_trust_log(&self.0.root, site, head, (&grounds.charter, &grounds.trust_log))?;
+        let trust = self.accept_trust_log(&mut floor, &grounds.charter, &grounds.trust_log)?;
+        let verified = assignment::verify_under(&trust, order, grounds, &floor.for_verification(site, node))?;
         floor.record_node(&self.0.root, node)?;
         drop(floor);
         self.check_own_order(verified.assignment(), grounds)?;
@@ -240,20 +242,29 @@ impl Exec {
     ) -> Result<VerifiedAgentOrder, OrderError> {
         let (node, site) = (self.claim(own)?, self.site()?);
         let mut floor = self.0.floor();
-        let trust_head = floor.for_verification(site, node).trust_head;
-        let lowest = AgentFloor { site, node, generation, trust_head };
+        let trust = self.accept_trust_log(&mut floor, &grounds.charter, &grounds.trust_log)?;
+        let lowest = AgentFloor { site, node, generation, trust_head: trust.head() };
         let cites = order.cites;
-        let verified = agent_order::verify_agent_order(order, grounds, &lowest)?;
-        floor.record_trust_log(
-            &self.0.root,
-            site,
-            verified.trust_head(),
-            (&grounds.charter, &grounds.trust_log),
-        )?;
+        let verified = agent_order::verify_agent_order_under(&trust, order, grounds, &lowest)?;
         floor.record_node(&self.0.root, node)?;
         drop(floor);
         self.check_agent_order(cites, grounds)?;
         Ok(verified)
+    }
+
+    /// Verifies a trust log, which must continue the newest one that this node has accepted, and raises the floor to it.
+    /// Entries that this process has verified before are not verified again.
+    pub(crate) fn accept_trust_log(
+        &self,
+        floor: &mut Floor,
+        charter: &[u8],
+        log: &[TrustEntry],
+    ) -> Result<TrustState, OrderError> {
+        let (site, mut known) = (self.site()?, self.0.verified_trust.lock());
+        let trust = assignment::trusted_after(known.as_ref(), charter, log, site, &floor.trust_head(site))?;
+        floor.record_trust_log(&self.0.root, &trust)?;
+        *known = Some(trust.clone());
+        Ok(trust)
     }
 
     /// The executor's directory.

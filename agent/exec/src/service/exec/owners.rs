@@ -6,9 +6,8 @@
 use std::io;
 
 use qb_drivers::RelPath;
-use qb_model::charter::Charter;
 use qb_model::ids::Digest;
-use qb_model::trust::{TrustEntry, reaches, replay_log};
+use qb_model::trust::{TrustEntry, TrustState, reaches};
 use serde::{Deserialize, Serialize};
 
 use super::floor::FloorError;
@@ -34,14 +33,9 @@ impl Stored {
     }
 }
 
-/// Checks a verified log with this head against the stored owners, and stores its own.
-pub(super) fn follow(
-    root: &Dir,
-    path: &RelPath,
-    head: Digest,
-    charter: &[u8],
-    log: &[TrustEntry],
-) -> Result<(), FloorError> {
+/// Checks a verified log against the stored owners, and stores its own.
+pub(super) fn follow(root: &Dir, path: &RelPath, trust: &TrustState) -> Result<(), FloorError> {
+    let (head, log) = (trust.head(), trust.log());
     let failed = |verb| move |e: io::Error| FloorError::OwnersFile(verb, e);
     let bytes = root.read(path, FILE_BYTES).map_err(failed("read"))?;
     let stored = bytes.map(|bytes| serde_json::from_slice::<Stored>(&bytes)).transpose();
@@ -52,10 +46,10 @@ pub(super) fn follow(
     if stored.as_ref().is_some_and(|stored| stored.trust_head == head) {
         return Ok(());
     }
-    let trust = Charter::verify(charter).ok().and_then(|charter| replay_log(&charter, log).ok());
-    let trust =
-        trust.filter(|trust| stored.is_none_or(|old| trust.had_owners(&old.trust_head, || old.owners)));
-    let owners = trust.ok_or(FloorError::OtherOwners)?.owners_digest();
+    if stored.is_some_and(|old| !trust.had_owners(&old.trust_head, || old.owners)) {
+        return Err(FloorError::OtherOwners);
+    }
+    let owners = trust.owners_digest();
     let next = Stored { trust_head: head, owners, index: log.last().map_or(0, |last| last.index) };
     let bytes = serde_json::to_vec(&next).map_err(io::Error::other).map_err(failed("written"))?;
     root.write(path, &bytes, 0o600).map_err(failed("written"))
@@ -64,11 +58,11 @@ pub(super) fn follow(
 #[cfg(test)]
 mod tests {
     use qb_model::action::{Action, KeyClass, NewKey, RevokeReason};
-    use qb_model::charter::{CharterBody, Founder};
+    use qb_model::charter::{Charter, CharterBody, Founder};
     use qb_model::dsse::{SecretKey, Signer as _};
     use qb_model::intent::{Anchor, Expect, Intent};
     use qb_model::sso::example;
-    use qb_model::trust::{TrustState, retrace};
+    use qb_model::trust::retrace;
     use qb_model::{Millis, Nonce16};
 
     use super::*;
@@ -128,8 +122,8 @@ mod tests {
     fn shown_after(seen: &TrustState, shown: &TrustState) -> Result<(), FloorError> {
         let temp = tempfile::tempdir().unwrap();
         let (root, path) = (Dir::open(temp.path()).unwrap(), "owners.json".parse().unwrap());
-        follow(&root, &path, seen.head(), seen.charter(), seen.log()).unwrap();
-        follow(&root, &path, shown.head(), shown.charter(), shown.log())
+        follow(&root, &path, seen).unwrap();
+        follow(&root, &path, shown)
     }
 
     #[test]

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Assignment, Citation, Stage, signed_intent};
 use crate::basics::ids::{Digest, Generation, Millis, Name, NodeId, PublicKey, SiteId, Version};
-use crate::judgement::trust::{TrustEntry, TrustState, replay_log};
+use crate::judgement::trust::{TrustEntry, TrustState, replay_log, replay_log_after};
 use crate::orders::action::{Action, NodeRole, Placement};
 use crate::orders::charter::Charter;
 use crate::orders::intent::Intent;
@@ -54,7 +54,7 @@ pub enum AssignmentError {
     NotImplied(&'static str),
 }
 
-/// An order whose signed intents were verified. Only [`verify`] makes one, and the executor takes
+/// An order whose signed intents were verified. Only [`verify_under`] makes one, and the executor takes
 /// nothing else.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VerifiedAssignment {
@@ -117,12 +117,30 @@ pub fn trusted(
     site: SiteId,
     seen: &Digest,
 ) -> Result<TrustState, AssignmentError> {
+    trusted_after(None, charter, log, site, seen)
+}
+
+/// [`trusted`] for a node that has verified `known`. What both logs begin with is not verified again.
+///
+/// # Errors
+/// As there.
+pub fn trusted_after(
+    known: Option<&TrustState>,
+    charter: &[u8],
+    log: &[TrustEntry],
+    site: SiteId,
+    seen: &Digest,
+) -> Result<TrustState, AssignmentError> {
     let trust_error = |e: String| AssignmentError::Trust(e);
     let charter = Charter::verify(charter).map_err(|e| trust_error(e.to_string()))?;
     if charter.site_id() != site {
         return Err(AssignmentError::NotForMe);
     }
-    let trust = replay_log(&charter, log).map_err(|e| trust_error(e.to_string()))?;
+    let trust = match known {
+        Some(known) => replay_log_after(&charter, log, known),
+        None => replay_log(&charter, log),
+    };
+    let trust = trust.map_err(|e| trust_error(e.to_string()))?;
     if !trust.contains(seen) {
         return Err(trust_error("it does not contain the one that this node has seen".into()));
     }
@@ -139,6 +157,20 @@ pub fn verify(
     grounds: &Grounds,
     floor: &Floor,
 ) -> Result<(VerifiedAssignment, Digest), AssignmentError> {
+    let trust = trusted(&grounds.charter, &grounds.trust_log, floor.site, &floor.trust_head)?;
+    Ok((verify_under(&trust, assignment, grounds, floor)?, trust.head()))
+}
+
+/// [`verify`] under the trust that [`trusted`] has derived from these grounds.
+///
+/// # Errors
+/// The first check that fails.
+pub fn verify_under(
+    trust: &TrustState,
+    assignment: Assignment,
+    grounds: &Grounds,
+    floor: &Floor,
+) -> Result<VerifiedAssignment, AssignmentError> {
     if assignment.site != floor.site || assignment.node != floor.node {
         return Err(AssignmentError::NotForMe);
     }
@@ -146,17 +178,16 @@ pub fn verify(
         let (got, floor) = (assignment.generation, floor.generation);
         return Err(AssignmentError::Stale { got, floor });
     }
-    let trust = trusted(&grounds.charter, &grounds.trust_log, floor.site, &floor.trust_head)?;
-    let order = cited("ordering", &grounds.order, &trust, &assignment.cites)?;
-    let create = cited("creating", &grounds.create, &trust, &assignment.created_by)?;
+    let order = cited("ordering", &grounds.order, trust, &assignment.cites)?;
+    let create = cited("creating", &grounds.create, trust, &assignment.created_by)?;
     implied(&assignment, &order.action, &create.action)?;
-    begins(&assignment, &order.action, &trust)?;
+    begins(&assignment, &order.action, trust)?;
     let publishers = trust.publishers().keys().copied().collect();
     let backup = match order.action {
         Action::ClusterRestore { backup, .. } => Some(backup),
         _ => None,
     };
-    Ok((VerifiedAssignment { assignment, publishers, backup }, trust.head()))
+    Ok(VerifiedAssignment { assignment, publishers, backup })
 }
 
 /// Whether a new member may install this version. Existing members may be repaired and upgraded at any version.
