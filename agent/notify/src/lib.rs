@@ -8,7 +8,7 @@
 //! | `forms.rs` | the requests that each kind of receiver wants. Pure |
 //! | `refusals.rs` | what the answers of chats and pagers mean. Pure |
 //! | `secret_file.rs` | finds a channel's secret in a file. Pure |
-//! | `mail.rs`, `mail/smtp.rs`, `mail/oauth.rs` | mail: the message, the protocol, and tokens of Microsoft and Google |
+//! | `mail.rs`, `mail/address.rs`, `mail/smtp.rs`, `mail/oauth.rs` | mail: the message, its addresses, the protocol, and tokens of Microsoft and Google |
 //! | `hook.rs` | the receivers that take HTTP |
 //! | `answer.rs`, `tls.rs`, `error.rs` | one HTTP request; TLS for mail and syslog; why a try failed, or a file gives no secret |
 //! | `stream.rs` | alerts and audit for a SIEM: syslog, or JSON lines over HTTP |
@@ -20,6 +20,8 @@
 
 mod answer;
 mod error;
+#[cfg(test)]
+mod fixtures;
 mod forms;
 mod hook;
 mod hours;

@@ -1,5 +1,6 @@
 //! Mail, by SMTP.
 
+mod address;
 pub(crate) mod oauth;
 mod smtp;
 
@@ -8,14 +9,16 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use lettre::Address;
-use lettre::message::header::ContentType;
-use lettre::message::{Mailbox, MessageBuilder};
+use lettre::address::Envelope;
+use lettre::message::header::{self, ContentType};
+use lettre::message::{Mailbox, Mailboxes, MessageBuilder};
 use qb_fetch::outbound;
 use qb_fetch::reqwest::Url;
 use qb_model::standing::Channel;
 use sha2::{Digest as _, Sha256};
 use tokio::time::timeout;
 
+use self::address::mailbox;
 use self::smtp::{Connection, Reply, Session};
 use crate::error::SendError;
 use crate::forms::Kind;
@@ -55,14 +58,8 @@ pub(crate) struct Mail {
     /// The channel's certificate authorities as PEM. They count for the token server, too.
     trust: String,
     /// With OAuth, also the mailbox that logs in.
-    sender: Address,
-    headers: MessageBuilder,
-}
-
-fn mailbox(text: &str) -> io::Result<Mailbox> {
-    text.parse().map_err(|_| {
-        Error::other(format!("invalid email address {text:?}: expected one such as ops@example.com"))
-    })
+    sender: Mailbox,
+    recipients: Vec<Mailbox>,
 }
 
 impl Login {
@@ -117,13 +114,10 @@ impl Mail {
             _ => return Err(incomplete()),
         };
         let first = channel.to.first().ok_or_else(incomplete)?;
-        let from = mailbox(if channel.from.is_empty() { first } else { &channel.from })?;
-        let (sender, mut headers) = (from.email.clone(), MessageBuilder::new().from(from));
-        for to in &channel.to {
-            headers = headers.to(mailbox(to)?);
-        }
+        let sender = mailbox(if channel.from.is_empty() { first } else { &channel.from })?;
+        let recipients = channel.to.iter().map(|to| mailbox(to)).collect::<io::Result<Vec<_>>>()?;
         let (host, port) = (host.to_owned(), url.port().unwrap_or(port));
-        Ok(Self { host, port, security, login, trust, sender, headers })
+        Ok(Self { host, port, security, login, trust, sender, recipients })
     }
 
     /// The server that issues tokens, with OAuth.
@@ -140,7 +134,7 @@ impl Mail {
             let Outcome::LoginRefused(reply) = self.deliver(&mail, "").await? else { return Ok(()) };
             return Err(login_refusal(&reply, "check user and password"));
         };
-        let user = self.sender.to_string();
+        let user = self.sender.email.to_string();
         // A token can be revoked before it expires, so the refusal of a cached one leads to a new one.
         if let Some(token) = credentials.cached(&user)
             && let Outcome::Sent = self.deliver(&mail, &token).await?
@@ -161,9 +155,23 @@ impl Mail {
             .chain_update(&body)
             .chain_update(jiff::Timestamp::now().as_nanosecond().to_le_bytes());
         let unique: String = hash.finalize()[..16].iter().map(|byte| format!("{byte:02x}")).collect();
-        let domain = Some(self.sender.domain()).filter(|domain| domain.is_ascii()).unwrap_or("qb.invalid");
-        let headers = self.headers.clone().message_id(Some(format!("<{unique}@{domain}>")));
-        headers.subject(title).header(ContentType::TEXT_PLAIN).body(body).map_err(Error::other)
+        let domain =
+            Some(self.sender.email.domain()).filter(|domain| domain.is_ascii()).unwrap_or("qb.invalid");
+        // The builder parses its own headers again, and drops those with a domain such as `mail_gw.corp`. So it gets the
+        // envelope and all recipients at once, and a placeholder for the sender that it requires.
+        let to = self.recipients.iter().map(|to| to.email.clone()).collect();
+        let envelope = Envelope::new(Some(self.sender.email.clone()), to).map_err(Error::other)?;
+        let mut mail = MessageBuilder::new()
+            .envelope(envelope)
+            .from(Mailbox::new(None, Address::new_dangerous("qb", "qb.invalid")))
+            .header(header::To::from(Mailboxes::from(self.recipients.clone())))
+            .message_id(Some(format!("<{unique}@{domain}>")))
+            .subject(title)
+            .header(ContentType::TEXT_PLAIN)
+            .body(body)
+            .map_err(Error::other)?;
+        mail.headers_mut().set(header::From::from(Mailboxes::from(self.sender.clone())));
+        Ok(mail)
     }
 
     /// One conversation with the server. `token` counts only with OAuth.
@@ -186,7 +194,7 @@ impl Mail {
     async fn connect(&self) -> io::Result<Session> {
         let tcp = outbound::connect(&self.host, self.port).await?;
         let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-        let name = hello_name(&machine, self.sender.domain(), tcp.local_addr()?.ip());
+        let name = hello_name(&machine, self.sender.email.domain(), tcp.local_addr()?.ip());
         let stream: Box<dyn Connection> = match &self.security {
             Security::Tls(tls) => Box::new(tls.connect(tcp).await?),
             _ => Box::new(tcp),
@@ -218,7 +226,7 @@ impl Mail {
                 return session.log_in("LOGIN", &[user, password]).await.map(Some);
             }
             Login::OAuth(_) if xoauth2 => {
-                let message = format!("user={}\x01auth=Bearer {token}\x01\x01", self.sender);
+                let message = format!("user={}\x01auth=Bearer {token}\x01\x01", self.sender.email);
                 return session.log_in("XOAUTH2", &[&message]).await.map(Some);
             }
             Login::Password { .. } if xoauth2 => "the server takes no passwords: give credentials for OAuth",
@@ -252,6 +260,23 @@ fn login_refusal(reply: &Reply, usual: &str) -> SendError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fixtures;
+
+    #[test]
+    fn an_underscore_in_a_domain_loses_neither_sender_nor_recipients() {
+        let mut channel = fixtures::channel("mail", "smtp+plain://mail.example");
+        channel.to = ["Ops <ops@mail_gw.corp>", "ana@example.com", "bo@a_b.corp"].map(String::from).into();
+        let mail = Mail::new(&channel, &Url::parse(&channel.url).unwrap(), "").unwrap();
+        let mail = mail.compose(&fixtures::message()).unwrap();
+
+        assert_eq!(mail.envelope().from().unwrap().to_string(), "ops@mail_gw.corp");
+        let to: Vec<String> = mail.envelope().to().iter().map(ToString::to_string).collect();
+        assert_eq!(to, ["ops@mail_gw.corp", "ana@example.com", "bo@a_b.corp"]);
+        let text = String::from_utf8(mail.formatted()).unwrap();
+        let headers =
+            "From: Ops <ops@mail_gw.corp>\r\nTo: Ops <ops@mail_gw.corp>, ana@example.com, bo@a_b.corp\r\n";
+        assert!(text.starts_with(headers) && !text.contains("qb.invalid"), "{text}");
+    }
 
     #[test]
     fn the_greeting_has_a_qualified_name_or_an_address() {
