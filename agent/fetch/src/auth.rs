@@ -192,7 +192,8 @@ async fn token(
         let remedy = "check the registry's address, or use a mirror";
         FetchError::refused(from, "the server did not return a token", remedy)
     })?;
-    Ok(HeaderValue::from_str(&format!("Bearer {}", token.expose_secret())).ok())
+    // As bytes, since a header that is given as text must be ASCII.
+    Ok(HeaderValue::from_bytes(format!("Bearer {}", token.expose_secret()).as_bytes()).ok())
 }
 
 /// A request that exchanges a long-lived token for a short one, by OAuth 2.

@@ -6,6 +6,7 @@ use hmac::{Hmac, KeyInit as _, Mac as _};
 use qb_fetch::reqwest::Client;
 use qb_model::standing::Channel;
 
+use crate::authorization::authorize;
 use crate::error::SendError;
 use crate::forms::{Kind, Request};
 use crate::message::Message;
@@ -64,9 +65,9 @@ impl Hook {
         let request = match (self.kind, secret.split_once(':')) {
             _ if secret.is_empty() => request,
             (Kind::Webhook, _) => request.header("x-qb-signature", signature(secret, &body)?),
-            (Kind::Opsgenie, _) => request.header("authorization", format!("GenieKey {secret}")),
+            (Kind::Opsgenie, _) => authorize(request, &format!("GenieKey {secret}"))?,
             (Kind::Alertmanager, Some((user, password))) => request.basic_auth(user, Some(password)),
-            (Kind::Alertmanager, None) => request.bearer_auth(secret),
+            (Kind::Alertmanager, None) => authorize(request, &format!("Bearer {secret}"))?,
             _ => request,
         };
         let answer = answer::send(request.body(body)).await?;

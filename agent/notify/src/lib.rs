@@ -11,6 +11,7 @@
 //! | `mail.rs`, `mail/address.rs`, `mail/smtp.rs`, `mail/oauth.rs` | mail: the message, its addresses, the protocol, and tokens of Microsoft and Google |
 //! | `hook.rs` | the receivers that take HTTP |
 //! | `answer.rs`, `tls.rs`, `error.rs` | one HTTP request; TLS for mail and syslog; why a try failed, or a file gives no secret |
+//! | `authorization.rs` | the header that carries a token |
 //! | `stream.rs` | alerts and audit for a SIEM: syslog, or JSON lines over HTTP |
 //! | `remote_write.rs` | the remote write protocol of Prometheus |
 //! | `post.rs` | the HTTP requests of the SIEM and of remote write |
@@ -19,6 +20,7 @@
 //! No error holds a secret, and no text of a machine is read as markup by a receiver.
 
 mod answer;
+mod authorization;
 mod error;
 #[cfg(test)]
 mod fixtures;

@@ -4,6 +4,8 @@ use std::io::{self, Error};
 
 use qb_fetch::reqwest::{Client, Url};
 
+use crate::authorization::authorize;
+
 /// Reads an address that may stand in configuration files and logs.
 pub(crate) fn public_url(text: &str) -> io::Result<Url> {
     let url = Url::parse(text).map_err(|e| Error::other(format!("invalid URL: {e}")))?;
@@ -41,8 +43,8 @@ impl Post {
         let request = match self.secret.split_once(':') {
             _ if self.secret.is_empty() => request,
             Some((user, password)) if !user.contains(' ') => request.basic_auth(user, Some(password)),
-            _ if self.secret.contains(' ') => request.header("authorization", &self.secret),
-            _ => request.bearer_auth(&self.secret),
+            _ if self.secret.contains(' ') => authorize(request, &self.secret)?,
+            _ => authorize(request, &format!("Bearer {}", self.secret))?,
         };
         let answer = crate::answer::send(request.body(body)).await?;
         if answer.status.is_success() { Ok(()) } else { Err(Error::other(answer.refusal(None).text)) }

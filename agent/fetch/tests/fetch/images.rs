@@ -345,6 +345,24 @@ async fn a_login_that_cannot_be_read_matters_only_where_one_is_needed() {
 }
 
 #[tokio::test]
+async fn a_registry_gets_back_a_token_that_is_not_ascii() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut content = Content::default();
+    content.image("1");
+    let server = Server::start(move |seen, _| match seen.header("authorization") {
+        _ if seen.path.starts_with("/token") => Response::new(Body::from(r#"{"token": "clé"}"#)),
+        Some("Bearer clé") => content.answer(seen),
+        _ => {
+            let realm = format!("Bearer realm=\"http://{}/token\"", seen.header("host").unwrap());
+            status(401, &[("www-authenticate", &realm)])
+        }
+    })
+    .await;
+    let image = Artifact::image(&format!("{}/app:1", server.host), None, "amd64").unwrap();
+    check(&fetch(&fetcher(folder.path()).0, image).await.unwrap(), "amd64");
+}
+
+#[tokio::test]
 async fn a_wrong_login_is_named() {
     let folder = tempfile::tempdir().unwrap();
     let guarded = Guarded::start().await;
