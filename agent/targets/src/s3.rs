@@ -12,7 +12,7 @@ use futures::TryStreamExt as _;
 use qb_fetch::failure;
 use qb_fetch::reqwest::{Client, RequestBuilder, Response, StatusCode, Url};
 use qb_model::standing::Target;
-use rusty_s3::actions::ListObjectsV2;
+use rusty_s3::actions::{ListObjectsV2, ListObjectsV2Response};
 use rusty_s3::{Bucket, Credentials, Method, S3Action as _, UrlStyle};
 
 pub(crate) use self::upload::Lock;
@@ -144,6 +144,14 @@ fn endless() -> Error {
     ))
 }
 
+/// Reads one page of a listing of objects. Their times are left out: qb does not need them, and the library refuses a page
+/// on which one has no offset from UTC.
+fn parse_listing(page: &str) -> io::Result<ListObjectsV2Response> {
+    ListObjectsV2::parse_response(&xml::without(page, "LastModified")).map_err(|_| {
+        Error::other("the response is not an S3 listing: check that the address has the port of the S3 API")
+    })
+}
+
 /// The value of a header; empty if there is none.
 fn header<'a>(response: &'a Response, name: &str) -> &'a str {
     response.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
@@ -272,11 +280,7 @@ impl S3 {
         action.with_delimiter("/");
         for _ in 0..PAGES {
             let page = text(send(self.client.get(action.sign(VALID)).timeout(PATIENCE)).await?).await?;
-            let page = ListObjectsV2::parse_response(&page).map_err(|_| {
-                Error::other(
-                    "the response is not an S3 listing: check that the address has the port of the S3 API",
-                )
-            })?;
+            let page = parse_listing(&page)?;
             for object in page.contents {
                 // Some servers escape keys in lists. The names of copies have nothing to escape.
                 let key = percent_encoding::percent_decode_str(&object.key).decode_utf8_lossy();
@@ -385,6 +389,18 @@ mod tests {
         for other in ["s3.amazonaws.com", "bucket.s3.amazonaws.com", "s3.eu-1.example.com"] {
             assert_eq!(region_of(other), None, "{other}");
         }
+    }
+
+    #[test]
+    fn a_listing_is_read_whatever_form_its_times_have() {
+        let page = "<ListBucketResult xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">\
+             <Contents><Key>a</Key><LastModified>2026-12-25T03:15:00.000</LastModified><Size>1</Size></Contents>\
+             <Contents><Key>b</Key><LastModified>2026-12-25T03:15:00.000Z</LastModified><Size>2</Size></Contents>\
+             </ListBucketResult>";
+        let objects = parse_listing(page).unwrap().contents;
+        let read = Vec::from_iter(objects.iter().map(|object| (object.key.as_str(), object.size)));
+        assert_eq!(read, [("a", Some(1)), ("b", Some(2))]);
+        assert!(parse_listing("<html></html>").is_err());
     }
 
     #[test]

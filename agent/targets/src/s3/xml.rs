@@ -6,6 +6,14 @@ pub(super) fn all<'a>(xml: &'a str, name: &str) -> Vec<&'a str> {
     xml.split(open.as_str()).skip(1).filter_map(|rest| Some(rest.split_once(close.as_str())?.0)).collect()
 }
 
+/// The document without the elements of this name.
+pub(super) fn without(xml: &str, name: &str) -> String {
+    let (open, close) = (format!("<{name}>"), format!("</{name}>"));
+    xml.split(open.as_str())
+        .map(|piece| piece.split_once(close.as_str()).map_or(piece, |(_, rest)| rest))
+        .collect()
+}
+
 /// The text of the first element of this name; empty if there is none.
 pub(super) fn text(xml: &str, name: &str) -> String {
     let content = all(xml, name).first().copied().unwrap_or_default();
