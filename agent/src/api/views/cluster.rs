@@ -44,7 +44,7 @@ fn kubernetes(cluster: &Name, health: KubernetesHealth) -> KubernetesView {
         pods: health.pods,
         troubles: health.troubles.iter().map(with_remedy).collect(),
         more: health.more,
-        losses: health.losses.as_ref().map(|losses| LossesView::of(losses, clean_line)),
+        losses: health.losses.as_ref().and_then(|losses| LossesView::of(losses, clean_line)),
     }
 }
 

@@ -16,9 +16,6 @@ use crate::reports::board::{Board, KUBELET_CERTIFICATE, MaintenanceStep, REBOOT_
 use crate::signing::strict::is_plain_text;
 use crate::site::state::{Cluster, HealingNode, HealingStep, NodePhase, NodeRecord, Remedy, SiteState};
 
-/// Seconds after a cordon within which a large cluster has been read again, so that its volumes are known.
-const VOLUMES_KNOWN_S: u32 = 360;
-
 /// What the decision rests on.
 pub struct Healing<'a> {
     /// The site.
@@ -213,8 +210,8 @@ impl<'a> Healing<'a> {
                     policy.replace_after_s.filter(|_| sick.node.phase.role() == Some(NodeRole::Worker));
                 let after_s = after_s.ok_or("stays cordoned until it is healthy")?;
                 self.wait(healing.since.max(sick.since), after_s, "will be replaced")?;
-                let note = self.check_volumes(healing, sick.node)?;
-                Ok((Remedy::Replace(self.spare(healing, sick.node)?), format!("{}{note}", sick.text)))
+                self.check_volumes(healing, sick.node)?;
+                Ok((Remedy::Replace(self.spare(healing, sick.node)?), sick.text.clone()))
             }
             (None, Some(sick)) if policy.budget > 0 => {
                 self.wait(sick.since, policy.cordon_after_s, "will be cordoned")?;
@@ -231,20 +228,19 @@ impl<'a> Healing<'a> {
     }
 
     /// Refuses to replace a worker that has, or may have, the only volume of a claim: moving that takes a person's key.
-    /// Otherwise returns what the cause must add, since older agents, and very large clusters without a local
-    /// claim, report no losses.
-    fn check_volumes(&self, healing: &HealingNode, sick: &NodeRecord) -> Result<&'static str, String> {
+    fn check_volumes(&self, healing: &HealingNode, sick: &NodeRecord) -> Result<(), String> {
         let (name, host) = (&healing.cluster, &sick.host);
         let runs_kubernetes = |cluster: &&Cluster| capabilities(cluster.driver.as_str()).kubernetes;
-        let Some(cluster) = self.state.cluster(name).filter(runs_kubernetes) else { return Ok("") };
-        let health = why::kubernetes(self.state, self.board, cluster, self.now)
-            .ok_or("waits until a control plane node reports whether it has local volumes")?;
-        let Some(losses) = &health.losses else {
-            self.wait(healing.since, VOLUMES_KNOWN_S, "will be replaced")?;
-            return Ok(", and may have local volumes, which stay behind");
+        let Some(cluster) = self.state.cluster(name).filter(runs_kubernetes) else { return Ok(()) };
+        let health = why::kubernetes(self.state, self.board, cluster, self.now);
+        let Some(losses) = health.and_then(|health| health.losses) else {
+            return Err(format!(
+                "waits until a control plane node reports whether it has local volumes, which needs a working API server \
+                 and an agent of 0.4 or later: qb cluster health {name}"
+            ));
         };
         let has = match losses.claims_on(host.as_str()) {
-            Some(claims) if claims.is_empty() => return Ok(""),
+            Some(claims) if claims.is_empty() => return Ok(()),
             Some(_) => "has",
             None => "may have",
         };

@@ -125,11 +125,11 @@ fn a_worker_is_replaced_by_the_policy_alone_and_a_control_plane_node_never() {
 }
 
 #[test]
-fn no_local_volume_is_left_behind_without_a_word() {
+fn a_worker_is_replaced_only_if_it_is_known_to_have_no_local_volume() {
     let losses = |kind: &str, node: &str, more_have_claims| {
         let effect = LossEffect { kind: kind.into(), about: "pvc shop/data".into(), text: String::new() };
         let nodes = vec![NodeLoss { node: node.into(), effects: vec![effect], more: 0 }];
-        Some(Losses { nodes, more: 1, more_have_claims, is_partial: false })
+        Some(Losses { nodes, more: 1, more_have_claims, ..Losses::default() })
     };
     let (own, other) = ("host-103.plant", "host-104.plant");
     for (losses, seconds, expected) in [
@@ -140,8 +140,13 @@ fn no_local_volume_is_left_behind_without_a_word() {
         ),
         (losses("local-volume", other, false), 1, Ok("is silent")),
         (losses("no-room", own, false), 1, Ok("is silent")),
-        (None, 1, Err("will be replaced in")),
-        (None, 600, Ok("is silent, and may have local volumes, which stay behind")),
+        (None, 600, Err("reports whether it has local volumes")),
+        (Some(Losses { is_partial: true, ..Losses::default() }), 1, Ok("is silent")),
+        (
+            losses("local-volume", other, true).map(|all| Losses { without_claims: vec![own.into()], ..all }),
+            1,
+            Ok("is silent"),
+        ),
         (losses("local-volume", other, true), 600, Err("stays cordoned, since it may have local volumes")),
     ] {
         let mut site = healed(4, 1, Some(0));

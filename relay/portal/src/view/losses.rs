@@ -39,8 +39,12 @@ pub struct LossEffectView {
 }
 
 impl LossesView {
-    /// The view of a node's report. `clean` makes its texts safe to show.
-    pub fn of(losses: &Losses, clean: fn(&str) -> String) -> Self {
+    /// The view of a node's report. `clean` makes its texts safe to show. None for a partial report that lists nothing,
+    /// since clients take an empty list to mean that the cluster survives the loss of any node.
+    pub fn of(losses: &Losses, clean: fn(&str) -> String) -> Option<Self> {
+        if losses.is_partial && losses.nodes.is_empty() {
+            return None;
+        }
         let effect = |one: &LossEffect| LossEffectView {
             kind: clean(&one.kind),
             about: clean(&one.about),
@@ -51,6 +55,21 @@ impl LossesView {
             effects: one.effects.iter().map(effect).collect(),
             more: one.more,
         };
-        Self { nodes: losses.nodes.iter().map(node).collect(), more: losses.more, partial: losses.is_partial }
+        Some(Self {
+            nodes: losses.nodes.iter().map(node).collect(),
+            more: losses.more,
+            partial: losses.is_partial,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Losses, LossesView};
+
+    #[test]
+    fn an_empty_list_is_shown_only_if_everything_was_checked() {
+        let view = |is_partial| LossesView::of(&Losses { is_partial, ..Losses::default() }, str::to_owned);
+        assert_eq!([view(false), view(true)], [Some(LossesView::default()), None]);
     }
 }

@@ -264,7 +264,7 @@ async fn read(
     })
     .await?;
     let summary = whole_pods::read(api, reader.summary.take(), nodes, lists.pods()).await?;
-    let (requested, losses) = (summary.requested, summary.losses.clone());
+    let (requested, losses) = (summary.requested, Some(summary.losses.clone()));
     reader.summary = Some(summary);
     let networks = network::on_host::networks(&node.dir)?;
     let own = networks.pods_of(node.own_member()?.slot);

@@ -22,8 +22,8 @@ const MOST_JUDGED: usize = 3_000;
 pub(super) struct Summary {
     /// What all pods that have not ended request.
     pub(super) requested: Capacity,
-    /// Of a cluster that is too large only the local claims, and none if it has no such claim.
-    pub(super) losses: Option<Losses>,
+    /// Of a cluster that is too large only the local claims.
+    pub(super) losses: Losses,
     read: Instant,
     /// Whether each node was ready, and whether it was cordoned.
     nodes: Vec<(bool, bool)>,
@@ -62,11 +62,7 @@ pub(super) async fn read(
 }
 
 /// Reads the volumes, and judges the loss of each node. Of a large cluster it keeps only the names of the local claims.
-async fn read_losses(
-    api: &mut Api,
-    mut cluster: Cluster,
-    has_pods: bool,
-) -> Result<Option<Losses>, ApiError> {
+async fn read_losses(api: &mut Api, mut cluster: Cluster, has_pods: bool) -> Result<Losses, ApiError> {
     let mut local = BTreeMap::new();
     api.for_each(Resource::PersistentVolumes.all(), PAGE, |volume| {
         local.extend(cluster.local_claim(&volume));
@@ -76,12 +72,8 @@ async fn read_losses(
     })
     .await?;
     let is_partial = !has_pods || cluster.volumes.len() > MOST_JUDGED;
-    // An empty list would say that the cluster survives the loss of any node.
-    if local.is_empty() && is_partial {
-        return Ok(None);
-    }
     let losses = tokio::task::spawn_blocking(move || Losses { is_partial, ..cluster.losses(&local) }).await;
-    losses.map(Some).map_err(|error| ApiError::Other(error.to_string()))
+    losses.map_err(|error| ApiError::Other(error.to_string()))
 }
 
 #[cfg(test)]
@@ -96,12 +88,14 @@ mod tests {
     use super::*;
     use crate::security::tls::client::Connection;
 
+    fn node(name: &str, ready: &str) -> Node {
+        let status = json!({"conditions": [{"type": "Ready", "status": ready}]});
+        let node = json!({"metadata": {"name": name, "labels": {"host": name}}, "status": status});
+        serde_json::from_value(node).unwrap()
+    }
+
     fn nodes(b_is_ready: &str) -> Vec<Node> {
-        let node = |name: &str, ready: &str| {
-            let status = json!({"conditions": [{"type": "Ready", "status": ready}]});
-            json!({"metadata": {"name": name, "labels": {"host": name}}, "status": status})
-        };
-        serde_json::from_value(json!([node("a", "True"), node("b", b_is_ready)])).unwrap()
+        vec![node("a", "True"), node("b", b_is_ready)]
     }
 
     fn volume(claim: &str, hosts: &[&str]) -> Value {
@@ -111,24 +105,41 @@ mod tests {
         json!({"spec": spec, "status": {"phase": "Bound"}})
     }
 
+    /// An API server that has these volumes and nothing else.
+    async fn api_with(volumes: Arc<Mutex<Vec<Value>>>) -> Api {
+        let list = move |uri: Uri| async move {
+            let is_volumes = uri.path().ends_with("persistentvolumes");
+            json!({"items": if is_volumes { volumes.lock().unwrap().clone() } else { Vec::new() }})
+                .to_string()
+        };
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let connection = Connection::open_plain(listener.local_addr().unwrap(), Duration::from_secs(30));
+        let api = Api::new(connection.await.unwrap());
+        tokio::spawn(async move { axum::serve(listener, axum::Router::new().fallback(list)).await });
+        api
+    }
+
+    #[tokio::test]
+    async fn a_failed_node_is_known_to_have_no_claim_however_many_others_have_one() {
+        let others = Vec::from_iter((0..100).map(|n| format!("n{n}")));
+        let volumes = others.iter().map(|name| volume(name, &[name.as_str()]));
+        let mut api = api_with(Arc::new(Mutex::new(volumes.collect()))).await;
+        let mut all = nodes("Unknown");
+        all.extend(others.iter().map(|name| node(name, "Unknown")));
+        let losses = read(&mut api, None, all, 3_001).await.unwrap().losses;
+        assert_eq!(losses.claims_on("b"), Some(vec![]));
+        assert!(others.iter().all(|name| losses.claims_on(name).is_none_or(|claims| !claims.is_empty())));
+    }
+
     #[tokio::test]
     async fn a_large_cluster_still_names_the_local_claims_of_a_node_that_fails() {
         for (pods, shares) in [(10, 3_001), (3_001, 1)] {
             let volumes = Arc::new(Mutex::new(vec![volume("share", &["a", "b"]); shares]));
-            let served = Arc::clone(&volumes);
-            let list = move |uri: Uri| async move {
-                let is_volumes = uri.path().ends_with("persistentvolumes");
-                json!({"items": if is_volumes { served.lock().unwrap().clone() } else { Vec::new() }})
-                    .to_string()
-            };
-            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let connection = Connection::open_plain(listener.local_addr().unwrap(), Duration::from_secs(30));
-            let mut api = Api::new(connection.await.unwrap());
-            tokio::spawn(async move { axum::serve(listener, axum::Router::new().fallback(list)).await });
+            let mut api = api_with(Arc::clone(&volumes)).await;
             let before = read(&mut api, None, nodes("True"), pods).await.unwrap();
-            assert_eq!(before.losses, None);
+            assert_eq!(before.losses, Losses { is_partial: true, ..Losses::default() });
             volumes.lock().unwrap().push(volume("db", &["b"]));
-            let losses = read(&mut api, Some(before), nodes("Unknown"), pods).await.unwrap().losses.unwrap();
+            let losses = read(&mut api, Some(before), nodes("Unknown"), pods).await.unwrap().losses;
             assert!(losses.is_partial);
             assert_eq!([losses.claims_on("a"), losses.claims_on("b")], [Some(vec![]), Some(vec!["shop/db"])]);
         }

@@ -4,10 +4,13 @@ use serde::{Deserialize, Serialize};
 
 /// Most effects in a report, of all nodes together. So it is also the most nodes.
 const MAX_EFFECTS: usize = 48;
+/// Most nodes that a report names as having no local claim.
+const MAX_WITHOUT_CLAIMS: usize = 256;
 /// Most bytes of each text.
 const TEXT_BYTES: usize = 200;
 
-/// The nodes whose loss would take something down. Without any, the cluster survives the loss of one.
+/// The nodes whose loss would take something down. Without any, the cluster survives the loss of one, unless the result is
+/// partial.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Losses {
     /// The most harmful first.
@@ -20,6 +23,9 @@ pub struct Losses {
     /// Whether the cluster is so large that little more than its local claims was checked.
     #[serde(default)]
     pub is_partial: bool,
+    /// With `more_have_claims`, the nodes that are not ready or cordoned and have no local claim. Healing may replace these.
+    #[serde(default)]
+    pub without_claims: Vec<String>,
 }
 
 /// What the loss of one node would take down.
@@ -68,12 +74,13 @@ impl Losses {
     pub fn claims_on(&self, node: &str) -> Option<Vec<&str>> {
         match self.nodes.iter().find(|loss| loss.node == node) {
             Some(loss) => Some(loss.claims().collect()),
+            None if self.without_claims.iter().any(|name| name == node) => Some(Vec::new()),
             None => (!self.more_have_claims).then(Vec::new),
         }
     }
 
     /// Cuts lists and texts to what a report may have, and counts what is left out. Each node gets an equal share.
-    /// Nodes with claims are left out last, since healing cannot replace an unlisted worker once one of them is missing.
+    /// Nodes with claims are left out last, since healing and plans name those claims.
     pub fn bound(&mut self) {
         if self.nodes.len() > MAX_EFFECTS {
             self.nodes.sort_by_key(|loss| {
@@ -81,6 +88,8 @@ impl Losses {
             });
             self.more_have_claims |= self.nodes.iter().skip(MAX_EFFECTS).any(NodeLoss::has_claims);
         }
+        self.without_claims.truncate(MAX_WITHOUT_CLAIMS);
+        self.without_claims.retain(|node| node.len() <= TEXT_BYTES);
         truncate(&mut self.nodes, MAX_EFFECTS, &mut self.more);
         let share = MAX_EFFECTS / self.nodes.len().max(1);
         for NodeLoss { node, effects, more } in &mut self.nodes {

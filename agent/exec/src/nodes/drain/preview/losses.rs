@@ -133,7 +133,21 @@ impl Cluster {
             Reverse((effects.first().is_some_and(|first| first.kind == CONTROL_PLANE), effects.len()))
         });
         losses.bound();
+        if losses.more_have_claims {
+            losses.without_claims = self.unavailable_without_claims(local);
+            losses.bound();
+        }
         losses
+    }
+
+    /// The nodes without a local claim that are not ready, and then those that are only cordoned.
+    fn unavailable_without_claims(&self, local: &LocalClaims) -> Vec<String> {
+        let holders = BTreeSet::from_iter(local.values().map(String::as_str));
+        let unavailable = self.nodes.iter().filter(|node| !node.is_ready() || node.is_cordoned());
+        let mut nodes =
+            Vec::from_iter(unavailable.filter(|node| !holders.contains(node.metadata.name.as_str())));
+        nodes.sort_by_key(|node| node.is_ready());
+        nodes.into_iter().map(|node| node.metadata.name.clone()).collect()
     }
 
     /// Calls `add` with a node and the fields of a [`LossEffect`], for the most harmful kinds first.
