@@ -25,6 +25,7 @@ use crate::store::{NewSite, Store};
 use crate::{Config, Relay, Timing, serve};
 
 mod snapshots;
+mod views;
 
 const NOW: Millis = Millis(1_750_000_000_000);
 

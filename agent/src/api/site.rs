@@ -200,7 +200,8 @@ impl Site for AgentSite {
     }
 
     async fn attestation(&self) -> Answer<Attestation> {
-        Ok(crate::site::attestation::document(&self.with.attestor).await)
+        let document = crate::site::attestation::document(&self.with.attestor).await;
+        document.map_err(|_| Problem::internal("Reading the attestation"))
     }
 
     async fn charter(&self) -> Answer<String> {

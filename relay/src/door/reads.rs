@@ -31,14 +31,20 @@ pub(super) struct Seen<T> {
 }
 
 /// Reads a view from the site, or returns the stored one.
-pub(super) async fn view<T: DeserializeOwned>(site: &LiveSite, part: ViewKind) -> Answer<Seen<T>> {
-    let asked = ViewRequest::new(part, &site.verified());
+pub(super) async fn view<T: DeserializeOwned + Send + 'static>(
+    site: &Arc<LiveSite>,
+    part: ViewKind,
+) -> Answer<Seen<T>> {
+    let (asked, shared) = (ViewRequest::new(part, site.verified()).await?, Arc::clone(site));
     let why = match request::send_to_site(site, &LinkRequest::get(asked.path.clone()), ASK).await {
         SiteAnswer::Response(mut response) if response.status.is_success() => {
-            response.body = asked.complete(response.body);
-            let value = request::decode(&response)?;
-            site.views.store(part, response.body, now());
-            return Ok(Seen { value, stale: None });
+            let accept = move || -> Answer<Seen<T>> {
+                response.body = asked.complete(response.body);
+                let value = request::decode(&response)?;
+                shared.views.store(part, response.body, now());
+                Ok(Seen { value, stale: None })
+            };
+            return part.process(accept).await?;
         }
         SiteAnswer::Response(response) if !response.status.is_server_error() => {
             return Err(request::decode::<T>(&response)
@@ -49,14 +55,14 @@ pub(super) async fn view<T: DeserializeOwned>(site: &LiveSite, part: ViewKind) -
         SiteAnswer::Unreachable(why) => why,
     };
     site.load_views().await;
-    match site.views.get(part) {
+    match part.process(move || shared.views.get::<T>(part)).await? {
         Some((value, at)) => Ok(Seen { value, stale: Some(at) }),
         None => Err(not_available("The relay has no cached copy of this data", &why)),
     }
 }
 
 /// The site, current or as last read.
-pub(super) async fn site(site: &LiveSite) -> Answer<SiteView> {
+pub(super) async fn site(site: &Arc<LiveSite>) -> Answer<SiteView> {
     match view::<SiteView>(site, ViewKind::Site).await {
         Ok(seen) => Ok(checked(site, seen.value, seen.stale)),
         Err(_) => Ok(last_site(site)),
@@ -140,7 +146,7 @@ fn blank(site: &LiveSite) -> SiteView {
 }
 
 /// The nodes of the site, and those that wait at the relay.
-pub(super) async fn nodes(site: &LiveSite) -> Answer<Vec<NodeView>> {
+pub(super) async fn nodes(site: &Arc<LiveSite>) -> Answer<Vec<NodeView>> {
     let knocks = site.knocks.views();
     let mut nodes = match view::<Vec<NodeView>>(site, ViewKind::Nodes).await {
         Ok(seen) => aged(site, seen),
@@ -192,7 +198,7 @@ pub(super) fn admins(site: &LiveSite) -> Vec<AdminView> {
 ///
 /// While the site is offline it comes with the relay's own trust log if that is longer, so that clients can remove an
 /// administrator whose audit record was not copied any more.
-pub(super) async fn attestation(store: &Store, site: &LiveSite) -> Answer<Attestation> {
+pub(super) async fn attestation(store: &Store, site: &Arc<LiveSite>) -> Answer<Attestation> {
     let (held, at) = match view::<Attestation>(site, ViewKind::Attestation).await {
         Ok(Seen { value, stale: None }) => return Ok(value),
         Ok(Seen { value, stale: Some(at) }) => (Ok(value), at),
@@ -203,8 +209,17 @@ pub(super) async fn attestation(store: &Store, site: &LiveSite) -> Answer<Attest
         tracing::warn!(site = %site.name, %error, "cannot read the site's stored attestation");
         None
     });
-    let newer = newer.and_then(|json| serde_json::from_slice::<Attestation>(&json).ok());
-    let stored = match newer.map_or(held, Ok) {
+    let site = Arc::clone(site);
+    let combine = move || {
+        let newer = newer.and_then(|json| serde_json::from_slice::<Attestation>(&json).ok());
+        with_own_log(&site, newer.map_or(held, Ok))
+    };
+    ViewKind::Attestation.process(combine).await?
+}
+
+/// The attestation of a site that is offline: the `stored` one, with the relay's trust log where that continues it.
+fn with_own_log(site: &LiveSite, stored: Answer<Attestation>) -> Answer<Attestation> {
+    let stored = match stored {
         Err(problem) if site.is_unfounded() => return Err(problem),
         found => found.ok(),
     };
@@ -240,7 +255,7 @@ pub(super) fn charter(site: &LiveSite) -> Answer<String> {
 }
 
 /// The site's alerts as last known, and the relay's own.
-pub(super) async fn alerts(relay: &Arc<Relay>, site: &LiveSite) -> Answer<Vec<AlertView>> {
+pub(super) async fn alerts(relay: &Arc<Relay>, site: &Arc<LiveSite>) -> Answer<Vec<AlertView>> {
     let mut own = alerts::of_site(site, now(), relay.settings().config.timing.dark);
     own.extend(crate::outbox::undelivered::alerts(&relay.store, site, now()).await?);
     own.extend(relay.validity().and_then(|validity| alerts::of_certificate(validity, now())));

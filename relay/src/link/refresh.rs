@@ -75,18 +75,15 @@ fn delay(sites: usize, position: u8, longest: Duration) -> Duration {
     shortest + spread * (128 + u32::from(position)) / 384
 }
 
-/// Compares a signed checkpoint with earlier ones, on a thread for blocking work.
-async fn compare_checkpoint(site: &Arc<LiveSite>, json: Bytes, at: u64) {
-    let site = Arc::clone(site);
-    let compare = move || {
-        if let Ok(document) = serde_json::from_slice::<Attestation>(&json) {
-            site.checkpoints.compare(&site.verified(), &document, at, &site.incidents);
-            site.notify_changed();
-        }
-    };
-    if tokio::task::spawn_blocking(compare).await.is_err() {
-        tracing::warn!("the comparison of signed checkpoints was interrupted");
+/// Stores a view, and compares the checkpoint of an attestation with earlier ones. Returns the view if it is valid.
+fn accept(site: &LiveSite, part: ViewKind, json: &Bytes, at: u64) -> Option<Vec<u8>> {
+    if part == ViewKind::Attestation
+        && let Ok(document) = serde_json::from_slice::<Attestation>(json)
+    {
+        site.checkpoints.compare(&site.verified(), &document, at, &site.incidents);
+        site.notify_changed();
     }
+    site.views.store(part, json.clone(), at).then(|| json.to_vec())
 }
 
 /// Reads all views. Returns the new ones with their names and times.
@@ -94,15 +91,14 @@ async fn read_all(site: &Arc<LiveSite>) -> Vec<(&'static str, Vec<u8>, u64)> {
     let mut new = Vec::new();
     for part in ViewKind::ALL {
         let Some(link) = site.links.gateway() else { break };
-        let (at, asked) = (now(), ViewRequest::new(part, &site.verified()));
+        let at = now();
+        let Ok(asked) = ViewRequest::new(part, site.verified()).await else { continue };
         match request::send(&link, LinkRequest::get(asked.path.clone()), ASK).await {
-            Ok(mut response) if response.status.is_success() => {
-                response.body = asked.complete(response.body);
-                if part == ViewKind::Attestation {
-                    compare_checkpoint(site, response.body.clone(), at).await;
-                }
-                if site.views.store(part, response.body.clone(), at) {
-                    new.push((part.name(), response.body.to_vec(), at));
+            Ok(response) if response.status.is_success() => {
+                let shared = Arc::clone(site);
+                match part.process(move || accept(&shared, part, &asked.complete(response.body), at)).await {
+                    Ok(json) => new.extend(json.map(|json| (part.name(), json, at))),
+                    Err(_) => tracing::warn!("the comparison of signed checkpoints was interrupted"),
                 }
             }
             Ok(response) => {

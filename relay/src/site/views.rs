@@ -1,14 +1,17 @@
 //! The last views that were read of a site. The relay shows them while the site is not connected.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use qb_model::SiteId;
 use qb_model::attest::{Attestation, known_log};
 use qb_model::trust::TrustEntry;
-use qb_portal::paths;
-use qb_portal::view::{AdminView, AlertView, BundleView, ClusterView, Head, IntentView, NodeView, SiteView};
+use qb_portal::view::{
+    AdminView, AlertView, BundleView, ClusterView, Head, IntentView, NodeView, Problem, SiteView,
+};
+use qb_portal::{Answer, paths};
 use serde::de::DeserializeOwned;
 use tokio::sync::Notify;
 
@@ -72,6 +75,17 @@ impl ViewKind {
         }
     }
 
+    /// Runs work on a view of this kind. The attestation has the whole trust log, so it takes a thread for blocking work.
+    pub(crate) async fn process<T: Send + 'static>(
+        self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Answer<T> {
+        if self != Self::Attestation {
+            return Ok(work());
+        }
+        tokio::task::spawn_blocking(work).await.map_err(|_| Problem::internal("Reading the attestation"))
+    }
+
     /// Whether the JSON is a valid view of this kind.
     fn is_valid(self, json: &[u8]) -> bool {
         fn is<T: DeserializeOwned>(json: &[u8]) -> bool {
@@ -99,14 +113,18 @@ pub(crate) struct ViewRequest {
 }
 
 impl ViewRequest {
-    pub(crate) fn new(part: ViewKind, site: &PackedSite) -> Self {
-        let log = if part == ViewKind::Attestation { site.whole_log() } else { Vec::new() };
-        let digest = known_log(&log);
-        let known = if digest.is_some() { log } else { Vec::new() };
-        Self { path: paths::without_log(&part.path(site.trust.site()), digest), known }
+    pub(crate) async fn new(part: ViewKind, site: Arc<PackedSite>) -> Answer<Self> {
+        let prepare = move || {
+            let log = if part == ViewKind::Attestation { site.whole_log() } else { Vec::new() };
+            let digest = known_log(&log);
+            let known = if digest.is_some() { log } else { Vec::new() };
+            Self { path: paths::without_log(&part.path(site.trust.site()), digest), known }
+        };
+        part.process(prepare).await
     }
 
-    /// The whole view from the site's answer. One that cannot be read stays as it is.
+    /// The whole view from the site's answer. One that cannot be read stays as it is. Call it within
+    /// [`ViewKind::process`].
     pub(crate) fn complete(&self, json: Bytes) -> Bytes {
         let whole = || {
             let mut document = serde_json::from_slice::<Attestation>(&json).ok()?;
@@ -150,14 +168,11 @@ impl StoredViews {
 
     /// Stores a view. False if the bytes are not a valid view.
     pub(crate) fn store(&self, part: ViewKind, json: Bytes, at: u64) -> bool {
-        let mut views = self.views.lock();
-        if views.get(&part).is_some_and(|(held, _)| *held == json) {
-            views.insert(part, (json, at));
-            return true;
-        }
-        let valid = part.is_valid(&json);
+        let is_held = self.views.lock().get(&part).is_some_and(|(held, _)| *held == json);
+        // Parsing may take long, and readers of other views must not wait for it.
+        let valid = is_held || part.is_valid(&json);
         if valid {
-            views.insert(part, (json, at));
+            self.views.lock().insert(part, (json, at));
         }
         valid
     }

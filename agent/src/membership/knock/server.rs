@@ -66,7 +66,10 @@ pub async fn handle(
         // Most members ask nothing more, and end the stream.
         let Ok(question) = stream.recv().await else { return Ok(()) };
         let KnockQuestion::Voters = wire::decode::<KnockQuestion>(&question).map_err(|e| e.to_string())?;
-        let proof = serde_json::to_vec(&attestation::document(&listener.attestor).await);
+        let document = attestation::document(&listener.attestor).await.map_err(|e| e.to_string())?;
+        let proof = tokio::task::spawn_blocking(move || serde_json::to_vec(&document))
+            .await
+            .map_err(|e| e.to_string())?;
         stream.send(proof.map_err(|e| e.to_string())?.into()).await.map_err(|e| e.to_string())?;
     }
     stream.close().await.map_err(|e| e.to_string())

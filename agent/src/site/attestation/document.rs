@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use qb_model::attest::{Attestation, Proof, SignedBody};
 use qb_model::state::SiteState;
+use tokio::task::{JoinError, spawn_blocking};
 
 use super::Attestor;
 use super::leader::roster;
@@ -17,7 +18,10 @@ const MAX_ASKED: usize = 3;
 const CATCH_UP: Duration = Duration::from_secs(1);
 
 /// The newest checkpoint that this node can get, with everything that is needed to verify it.
-pub async fn document(attestor: &Arc<Attestor>) -> Attestation {
+///
+/// # Errors
+/// The thread that copies the trust log was interrupted.
+pub async fn document(attestor: &Arc<Attestor>) -> Result<Attestation, JoinError> {
     let mut why = None;
     if !attestor.node.raft().is_leader() {
         let leader = attestor.node.raft().leader;
@@ -41,10 +45,12 @@ pub async fn document(attestor: &Arc<Attestor>) -> Attestation {
         attestor.node.wait_state(CATCH_UP, |s| s.applied() >= shown.index).await;
     }
     let why = why.or_else(|| attestor.store.why());
-    Attestation { why, ..prove(&attestor.store, &attestor.node.site(), checkpoint) }
+    let (store, state) = (Arc::clone(&attestor.store), attestor.node.site());
+    spawn_blocking(move || Attestation { why, ..prove(&store, &state, checkpoint) }).await
 }
 
-/// Combines a checkpoint with everything that is needed to verify it, starting from the charter.
+/// Combines a checkpoint with everything that is needed to verify it, starting from the charter. This copies the whole
+/// trust log.
 pub fn prove(attest: &AttestationStore, state: &SiteState, checkpoint: Option<SignedBody>) -> Attestation {
     // The newest voter set may not have signed a checkpoint yet. Then the proof ends with the set that signed
     // this one.

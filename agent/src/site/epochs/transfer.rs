@@ -167,8 +167,9 @@ async fn proved(manager: &Arc<EpochManager>) -> Result<Bytes, String> {
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
     };
-    let proof = prove(&manager.attestor.store, &signed.state, Some(signed.checkpoint));
-    let written = tokio::task::spawn_blocking(move || backup::write(&proof, &signed.state)).await;
+    let store = manager.attestor.store.clone();
+    let write = move || backup::write(&prove(&store, &signed.state, Some(signed.checkpoint)), &signed.state);
+    let written = tokio::task::spawn_blocking(write).await;
     written.map(Bytes::from).map_err(|e| e.to_string())
 }
 

@@ -5,7 +5,6 @@ use axum::body::Body;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse as _, Response};
 use qb_model::Digest;
-use qb_model::attest::Attestation;
 use qb_model::history::Period;
 use serde::Deserialize;
 
@@ -385,13 +384,16 @@ pub(crate) async fn head(context: RequestContext) -> JsonAnswer<Head> {
 #[utoipa::path(get, path = "/v1/sites/{site}/attestation", tag = "site",
     params(("trust_log" = Option<String>, Query, description = "Digest of a trust log that the client has. If it is the site's, the answer may leave it out.")),
     responses((status = 200, body = crate::view::schemas::Attestation)))]
-pub(crate) async fn attestation(
-    context: RequestContext,
-    query: QueryParams<ProofQuery>,
-) -> JsonAnswer<Attestation> {
-    let mut attestation = context.site.attestation().await?;
-    attestation.leave_out(query.0.trust_log);
-    Ok(Json(attestation))
+pub(crate) async fn attestation(context: RequestContext, query: QueryParams<ProofQuery>) -> Answer<Text> {
+    let (mut attestation, known) = (context.site.attestation().await?, query.0.trust_log);
+    // Both steps read the whole trust log, which may have megabytes.
+    let encode = move || {
+        attestation.leave_out(known);
+        serde_json::to_string(&attestation)
+    };
+    let json = tokio::task::spawn_blocking(encode).await.ok().and_then(Result::ok);
+    let json = json.ok_or_else(|| Problem::internal("Encoding the attestation"))?;
+    Ok(([(header::CONTENT_TYPE, "application/json")], json))
 }
 
 /// Read the signed charter. The digest of its payload is the site's id.
