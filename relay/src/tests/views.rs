@@ -2,10 +2,13 @@
 
 use std::sync::{Arc, mpsc};
 
+use bytes::Bytes;
 use futures::FutureExt as _;
+use qb_model::action::{Action, KeyClass, NewKey, Role};
+use qb_model::attest::{Attestation, Proof};
 use qb_model::dsse::Signer as _;
 
-use super::{charter, key};
+use super::{charter, entry, key};
 use crate::site::packed::PackedSite;
 use crate::site::trust::VerifiedSite;
 use crate::site::views::{ViewKind, ViewRequest};
@@ -27,4 +30,45 @@ fn only_the_request_for_the_attestation_takes_a_thread_for_blocking_work() {
             assert_eq!(waits, part == ViewKind::Attestation, "{part:?}");
         }
     });
+}
+
+fn add_viewer(site: &mut VerifiedSite, number: u8) {
+    let keys = vec![NewKey { key: key(number).public_key(), class: KeyClass::Cli, expires_ms: None }];
+    let admin = format!("viewer-{number}").parse().expect("a name");
+    let added = entry(&site.trust, Action::AdminAdd { admin, name: "Vera".into(), role: Role::Viewer, keys });
+    site.extend_trust(&[added]).expect("a valid entry");
+}
+
+/// Asks for the attestation of `site` as a relay that has verified `known`. Returns whether the site left its log out.
+async fn is_left_out(known: &VerifiedSite, site: &VerifiedSite) -> bool {
+    let whole = Attestation::from(&Proof {
+        charter: site.charter.envelope().to_vec(),
+        trust: site.trust.log().to_vec(),
+        founding: None,
+        roster: Vec::new(),
+        voters: Vec::new(),
+        checkpoint: None,
+        why: None,
+    });
+    let known = Arc::new(PackedSite::from(known.clone()));
+    let asked = ViewRequest::new(ViewKind::Attestation, known).await.expect("a request");
+    let named = asked.path.split_once("?trust_log=").map(|(_, digest)| digest.parse().expect("a digest"));
+    let mut sent = whole.clone();
+    sent.leave_out(named);
+    let completed = asked.complete(Bytes::from(serde_json::to_vec(&sent).expect("JSON")));
+    assert_eq!(serde_json::from_slice::<Attestation>(&completed).expect("an attestation"), whole);
+    sent.trust.is_empty()
+}
+
+#[tokio::test]
+async fn a_site_leaves_out_the_long_trust_log_that_the_relay_has() {
+    let mut site = new_site();
+    add_viewer(&mut site, 10);
+    assert!(!is_left_out(&site, &site).await, "a short log is always sent");
+    (11..30).for_each(|number| add_viewer(&mut site, number));
+    assert!(is_left_out(&site, &site).await);
+    let earlier = site.clone();
+    add_viewer(&mut site, 30);
+    assert!(!is_left_out(&earlier, &site).await, "the relay is behind");
+    assert!(!is_left_out(&site, &earlier).await, "the gateway is behind");
 }

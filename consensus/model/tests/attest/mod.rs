@@ -4,6 +4,7 @@ mod chains;
 mod compaction;
 mod golden;
 mod heads;
+mod known_log;
 mod memory;
 mod reports;
 mod reuse;
