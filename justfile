@@ -243,6 +243,7 @@ test-publish:
 test-scripts:
     python3 .ci/test_suites.py
     python3 -B .ci/test_messages.py
+    python3 -B packaging/test_at_rest.py
 
 # A whole site from founding to detach, checked, on the binaries that the tests use
 [group('test')]

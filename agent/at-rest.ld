@@ -2348,5 +2348,6 @@ SECTIONS { .text.rest : {
 .text._RNvYNtNtCs*_3std2fs4FileNtNtNtNtB?_2os4unix2fs7FileExt1*
 .text._RNvYRNtNtCs*_3std2fs4FileNtNtNtCs*_4core2io5write5Write9write_allCs*_10*
 )
+} .text.rare : {
 *(.text.unlikely.*)
 } } INSERT BEFORE .text;

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Prints a linker script that puts the functions which run at rest side by side. See packaging/README.md.
+"""Records and checks the linker scripts that put the functions which run at rest side by side. See packaging/README.md.
 
-It sets a breakpoint at each function of running processes and notes which are reached. That needs root and x86-64, and
-is for a laboratory only: a process whose recording is killed crashes.
+`record` sets a breakpoint at each function of running processes and notes which are reached. That needs root and
+x86-64, and is for a laboratory only: a process whose recording is killed crashes. `check` only reads files.
 """
 
 from __future__ import annotations
@@ -10,17 +10,25 @@ from __future__ import annotations
 import argparse
 import bisect
 import concurrent.futures
+import contextlib
 import ctypes
 import itertools
 import os
 import re
 import signal
+import struct
 import subprocess
 import time
 from pathlib import Path
 
 #: Bytes of unused code that may be taken in to save one pattern. More gives a shorter list, and takes more memory.
 PATTERN_BYTES = 1000
+#: Fewest bytes of code that a list must match, for each of its patterns. A new list matches about ten times as much.
+LEAST_BYTES_PER_PATTERN = 100
+#: The sections of a program for the listed functions, and for those that the compiler takes for rare.
+LISTED, RARE = ".text.rest", ".text.rare"
+#: The flag of an ELF section that holds code.
+EXECUTABLE = 4
 #: Requests of ptrace, its option to follow new threads, and the flag of waitpid for all threads.
 CONTINUE, GET_REGISTERS, SET_REGISTERS, SEIZE, INTERRUPT = 7, 12, 13, 0x4206, 0x4207
 TRACE_CLONE, ALL_THREADS = 8, 0x40000000
@@ -58,9 +66,37 @@ def ptrace(request: int, thread: int, data: object = 0) -> None:
         raise OSError(ctypes.get_errno(), f"cannot trace thread {thread}")
 
 
-def build_id(program: str) -> list[str]:
-    """What identifies a build, with or without its symbols."""
-    return re.findall(r"Build ID: (\w+)", subprocess.check_output(["readelf", "--notes", program], text=True))
+def code_sections(program: str) -> dict[str, tuple[int, bytes]]:
+    """The address and the bytes of each section with code, by its name. Stripping a program changes none of them."""
+    data = Path(program).read_bytes()
+    if data[:6] != b"\x7fELF\x02\x01":
+        raise SystemExit(f"{program} is not a 64-bit little-endian ELF file: name a program that was built for Linux")
+    table, size, count, names = struct.unpack_from("<Q10xHHH", data, 0x28)
+    # Of each section: where its name begins, its flags, its address, where it is in the file, and its length.
+    headers = [struct.unpack_from("<I4xQQQQ", data, table + index * size) for index in range(count)]
+    found = {}
+    for name, flags, address, start, length in headers:
+        if flags & EXECUTABLE:
+            first = headers[names][3] + name
+            found[data[first : data.index(0, first)].decode()] = (address, data[start : start + length])
+    return found
+
+
+def seize(process: Path) -> None:
+    """Traces all threads of a process, also those that start meanwhile: a breakpoint would crash any other."""
+    seen: set[Path] = set()
+    while tasks := set((process / "task").iterdir()) - seen:
+        seen |= tasks
+        for task in tasks:
+            # A thread may have ended since it was listed.
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                # One that a traced thread has started is traced already.
+                if f"\nTracerPid:\t{os.getpid()}\n" not in (task / "status").read_text():
+                    ptrace(SEIZE, int(task.name), TRACE_CLONE)
+                # This thread would unmap the program, and the breakpoints with it. It stays stopped until the end.
+                if (task / "comm").read_text().strip() == "qb-memory":
+                    ptrace(INTERRUPT, int(task.name))
+                    os.waitpid(int(task.name), ALL_THREADS)
 
 
 def record(pid: int, addresses: set[int], seconds: int) -> set[int]:
@@ -92,12 +128,7 @@ def record(pid: int, addresses: set[int], seconds: int) -> set[int]:
                     reached.add(address)
                 ptrace(CONTINUE, thread, passed)
 
-    for task in (process / "task").iterdir():
-        ptrace(SEIZE, int(task.name), TRACE_CLONE)
-        # This thread would unmap the program, and the breakpoints with it. It stays stopped until this script ends.
-        if (task / "comm").read_text().strip() == "qb-memory":
-            ptrace(INTERRUPT, int(task.name))
-            os.waitpid(int(task.name), ALL_THREADS)
+    seize(process)
     try:
         os.pwrite(memory, marked, base + first)
         serve(time.monotonic() + seconds)
@@ -132,34 +163,70 @@ def prefixes(known: Functions, reached: set[int]) -> list[str]:
 
 def script(groups: list[list[str]]) -> str:
     """The linker script. A function goes to the first group that matches it, and within a group keeps its order."""
-    lines = ["/* The functions that run at rest. Written by packaging/at_rest.py. */", "SECTIONS { .text.rest : {"]
+    lines = ["/* The functions that run at rest. Written by packaging/at_rest.py. */", f"SECTIONS {{ {LISTED} : {{"]
     for group in groups:
         lines += ["*(", *(f".text.{prefix}*" for prefix in group), ")"]
-    # Functions that the compiler takes for rare have other sections, although some run all the time.
-    return "\n".join([*lines, "*(.text.unlikely.*)", "} } INSERT BEFORE .text;"])
+    # Functions that the compiler takes for rare have other sections, although some run all the time. They follow in a
+    # section of their own, so that the size of the first tells how much the list matches.
+    return "\n".join([*lines, f"}} {RARE} : {{", "*(.text.unlikely.*)", "} } INSERT BEFORE .text;", ""])
 
 
-def main() -> None:
-    """Records the processes and prints the script."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("program", help="the program that the processes run, with its symbols")
-    parser.add_argument("pids", type=int, nargs="+", help="the processes, first the one that needs least")
-    parser.add_argument("--seconds", type=int, default=190, help="how long each is recorded")
-    given = parser.parse_args()
-    known = functions(given.program)
-    for pid in given.pids:
-        if build_id(f"/proc/{pid}/exe") != build_id(given.program):
-            raise SystemExit(f"process {pid} does not run {given.program}: name the build that is installed")
+def renew(program: str, listing: Path, pids: list[int], seconds: int) -> None:
+    """Records the processes, and replaces the list only if that succeeds."""
+    known, code = functions(program), code_sections(program)
+    for pid in pids:
+        # The linker of shipped programs writes no build ID, and breakpoints for another build would crash the process.
+        if code_sections(f"/proc/{pid}/exe") != code:
+            raise SystemExit(f"process {pid} does not run {program}: name the build that is installed")
     # A tracer of its own for each process, whose end lets all threads go.
-    with concurrent.futures.ProcessPoolExecutor(len(given.pids)) as pool:
-        recordings = [pool.submit(record, pid, set(known), given.seconds) for pid in given.pids]
+    with concurrent.futures.ProcessPoolExecutor(len(pids)) as pool:
+        recordings = [pool.submit(record, pid, set(known), seconds) for pid in pids]
     groups, placed = [], set()
-    for recording in recordings:
-        reached = {address for address in recording.result() if not known[address][0].startswith(tuple(placed))}
+    for pid, recording in zip(pids, recordings):
+        if not recording.result():
+            raise SystemExit(f"process {pid} was idle for {seconds} s: check that it works, and raise --seconds")
+        covered = tuple(placed)
+        reached = {address for address in recording.result() if not known[address][0].startswith(covered)}
         if reached:
             groups.append(prefixes(known, reached))
             placed.update(groups[-1])
-    print(script(groups))
+    listing.write_text(script(groups))
+
+
+def check(program: str, listing: Path) -> None:
+    """Fails if the list with which a program was linked matched almost nothing. The program may be stripped."""
+    patterns = sum(line.startswith(".text.") for line in listing.read_text().splitlines())
+    matched = len(code_sections(program).get(LISTED, (0, b""))[1])
+    least = max(patterns, 1) * LEAST_BYTES_PER_PATTERN
+    if matched < least:
+        raise SystemExit(
+            f"the {patterns} patterns of {listing} match {matched} bytes of {program} instead of at least {least}, so "
+            "it would take more memory at rest: record the list again, as packaging/README.md says"
+        )
+    print(f"{listing} matches {matched // 1024} KiB of {program}")
+
+
+def main() -> None:
+    """Runs the command that the arguments name."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    commands = parser.add_subparsers(dest="command", required=True)
+    recorder = commands.add_parser("record", help="record running processes, and write the list")
+    recorder.add_argument("program", help="the program that the processes run, with its symbols")
+    recorder.add_argument("list", type=Path, help="the linker script to replace")
+    recorder.add_argument("pids", type=int, nargs="+", help="the processes, first the one that needs least")
+    recorder.add_argument("--seconds", type=int, default=190, help="how long they are recorded")
+    checker = commands.add_parser("check", help="fail if a list matches almost nothing of a program")
+    checker.add_argument("program", help="the linked program")
+    checker.add_argument("list", type=Path, help="the linker script with which it was linked")
+    given = parser.parse_args()
+    try:
+        if given.command == "record":
+            renew(given.program, given.list, given.pids, given.seconds)
+        else:
+            check(given.program, given.list)
+    except (OSError, subprocess.CalledProcessError) as error:
+        remedy = "check the paths; to record, run as root and check the process IDs"
+        raise SystemExit(f"cannot {given.command} {given.list} ({error}): {remedy}") from error
 
 
 if __name__ == "__main__":

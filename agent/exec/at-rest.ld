@@ -1906,5 +1906,6 @@ SECTIONS { .text.rest : {
 .text._RNvYh*
 .text._RNvYm*
 )
+} .text.rare : {
 *(.text.unlikely.*)
 } } INSERT BEFORE .text;
