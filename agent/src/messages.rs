@@ -163,7 +163,7 @@ pub mod kind {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Propose {
     /// The envelope of an intent.
-    Intent(Vec<u8>),
+    Intent(#[serde(with = "serde_bytes")] Vec<u8>),
     /// A command that a node has signed, such as the result of its order.
     Node(Vec<u8>),
     /// The use of a join token, as a member confirms it: an envelope.
@@ -268,7 +268,7 @@ pub struct BlobAnswer {
     /// Whether the node itself can reach a complete copy: another node, or a mirror.
     pub reaches: bool,
     /// The requested head or chunk.
-    #[serde(with = "qb_exec::raw")]
+    #[serde(with = "serde_bytes")]
     pub bytes: Vec<u8>,
     /// Whether the chunk is compressed, as [`qb_drivers::bundle::packed`] does it.
     #[serde(default)]

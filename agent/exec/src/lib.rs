@@ -113,7 +113,6 @@ pub use service::exec::{
 pub use service::limits;
 pub use service::permits::{Grants, PermitGuard, Permits};
 pub use service::progress::{StageDone, StageError, StepErrorKind, StepProgress, StepState};
-pub use service::raw;
 pub use service::socket::{About, Order, RemoteError, RemoteExec, Server, WireError};
 pub use software::bundle::ahead::{AheadRequest, Unpacked};
 pub use software::bundle::{Bundle, TakeError, UnpackError, file_of};

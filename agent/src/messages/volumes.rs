@@ -14,7 +14,7 @@ pub struct RepositoryRequest {
     /// What to do.
     pub request: Request,
     /// The piece of an upload.
-    #[serde(with = "qb_exec::raw")]
+    #[serde(with = "serde_bytes")]
     pub bytes: Vec<u8>,
 }
 
@@ -24,6 +24,6 @@ pub struct RepositoryAnswer {
     /// The result.
     pub reply: Reply,
     /// What was read.
-    #[serde(with = "qb_exec::raw")]
+    #[serde(with = "serde_bytes")]
     pub bytes: Vec<u8>,
 }

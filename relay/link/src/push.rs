@@ -68,6 +68,7 @@ pub struct NextRecord {
     /// The head of the audit chain before it.
     pub previous: Digest,
     /// The record as the API shows it.
+    #[serde(with = "serde_bytes")]
     pub json: Vec<u8>,
 }
 

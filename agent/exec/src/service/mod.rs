@@ -5,7 +5,6 @@
 //! | `exec/` | [`exec::Exec`], the handle of the executor, and what it verifies |
 //! | `start.rs` | opens the executor and starts its loops |
 //! | `socket/` | the protocol between agent and executor |
-//! | `raw.rs` | byte strings in that protocol |
 //! | `limits.rs` | its limits |
 //! | `permits.rs` | where work waits for the site's permit to disrupt this machine |
 //! | `progress.rs` | progress and errors of steps |
@@ -14,6 +13,5 @@ pub(crate) mod exec;
 pub mod limits;
 pub(crate) mod permits;
 pub(crate) mod progress;
-pub mod raw;
 pub(crate) mod socket;
 pub(crate) mod start;

@@ -50,6 +50,7 @@ pub struct TunnelBytes {
     /// The tunnel.
     pub id: u64,
     /// The bytes.
+    #[serde(with = "serde_bytes")]
     pub bytes: Vec<u8>,
 }
 
@@ -57,7 +58,7 @@ pub struct TunnelBytes {
 #[derive(Debug, Serialize, Deserialize)]
 pub enum PollAnswer {
     /// Bytes; empty if none arrived during the poll.
-    Bytes(Vec<u8>),
+    Bytes(#[serde(with = "serde_bytes")] Vec<u8>),
     /// The tunnel has ended.
     End,
 }

@@ -53,7 +53,7 @@ const OTHERS_ASKED: usize = 16;
 /// The file of a segment, as one member sends it to another; empty if it has none.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct SegmentAnswer {
-    #[serde(with = "qb_exec::raw")]
+    #[serde(with = "serde_bytes")]
     bytes: Vec<u8>,
 }
 

@@ -58,7 +58,7 @@ pub struct StatePiece {
     /// Size of the complete state in bytes.
     pub total: u64,
     /// The bytes of this piece.
-    #[serde(with = "qb_exec::raw")]
+    #[serde(with = "serde_bytes")]
     pub bytes: Vec<u8>,
 }
 

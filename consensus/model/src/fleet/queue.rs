@@ -102,6 +102,7 @@ pub(crate) struct OwnWave {
 pub(crate) struct OpenOrder {
     pub(crate) seq: u64,
     pub(crate) digest: Digest,
+    #[serde(with = "serde_bytes")]
     pub(crate) envelope: Vec<u8>,
     pub(crate) part: Option<PartProof>,
     pub(crate) lacks_part: bool,

@@ -172,6 +172,7 @@ pub struct AuditRecord {
     pub kind: AuditKind,
     /// The bytes: an envelope, a signed statement, or a tick. Empty where they are not kept any more: the head commits
     /// to the digest.
+    #[serde(with = "serde_bytes")]
     pub body: Vec<u8>,
     /// The chain's head after it.
     pub head: Digest,

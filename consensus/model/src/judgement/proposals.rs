@@ -80,6 +80,7 @@ pub struct Proposal {
     /// Its record in the audit chain.
     pub index: u64,
     /// The signed intent.
+    #[serde(with = "serde_bytes")]
     pub envelope: Vec<u8>,
     /// What an intent has decided.
     decided: Option<Status>,

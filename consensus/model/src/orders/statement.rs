@@ -119,6 +119,7 @@ pub(crate) fn read_body<T: Statement>(body: &[u8]) -> Result<T, StatementError> 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignedBytes {
     /// The signed bytes.
+    #[serde(with = "serde_bytes")]
     pub body: Vec<u8>,
     /// The key that is said to have signed them.
     pub key: PublicKey,

@@ -15,6 +15,7 @@ use crate::service::exec::Exec;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CitedIntent {
     /// Its envelope.
+    #[serde(with = "serde_bytes")]
     pub envelope: Vec<u8>,
     /// The citation of its log entry.
     pub cites: Citation,

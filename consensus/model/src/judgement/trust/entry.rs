@@ -37,14 +37,19 @@ pub struct TrustEntry {
     /// Log time when it was applied.
     pub log_time: Millis,
     /// Its envelope, with the signatures that verified; or the text of a placeholder.
+    #[serde(with = "serde_bytes")]
     pub envelope: Vec<u8>,
 }
 
 impl TrustEntry {
     /// The head after it.
     pub fn head(&self) -> Digest {
-        let is_rotation = || matches!(self.action(), Some(Action::SsoRotate { .. }));
-        match self.dropped_rotations().or_else(|| is_rotation().then_some(1)) {
+        self.head_of(Envelope::skim(&self.envelope).as_ref())
+    }
+
+    /// [`Self::head`] for a caller that has read its envelope, if it has one.
+    pub(crate) fn head_of(&self, envelope: Option<&Envelope>) -> Digest {
+        match self.dropped_rotations().or_else(|| envelope.is_some_and(is_rotation).then_some(1)) {
             Some(count) => rotated(&self.parent, count),
             None => next_trust_head(&self.parent, &self.digest, self.index, self.log_time),
         }
@@ -62,8 +67,7 @@ impl TrustEntry {
 
     /// Its intent; none for other documents and placeholders. Neither signatures nor bounds are checked.
     pub(crate) fn intent(&self) -> Option<Intent> {
-        let envelope = Envelope::skim(&self.envelope).filter(|read| read.purpose() == Purpose::Intent)?;
-        json::from_slice(envelope.payload()).ok()
+        intent_in(&Envelope::skim(&self.envelope)?)
     }
 
     /// What [`Self::intent`] orders.
@@ -153,6 +157,17 @@ impl TrustEntry {
             self.envelope.strip_prefix(CHANGE.as_bytes()).and_then(|rest| rest.rsplit(|c| *c == b' ').next());
         last.and_then(|text| STANDARD.decode(text).ok()).unwrap_or_default()
     }
+}
+
+fn intent_in(envelope: &Envelope) -> Option<Intent> {
+    (envelope.purpose() == Purpose::Intent).then(|| json::from_slice(envelope.payload()).ok())?
+}
+
+fn is_rotation(envelope: &Envelope) -> bool {
+    // This spares most entries the parser. JSON can spell the order's name differently only with an escape.
+    let may_be = |text: &str| text.contains("sso.rotate") || text.contains('\\');
+    std::str::from_utf8(envelope.payload()).is_ok_and(may_be)
+        && intent_in(envelope).is_some_and(|intent| matches!(intent.action, Action::SsoRotate { .. }))
 }
 
 /// SHA-256 of the domain, parent, digest, index and log time; numbers as 8 bytes, big endian.

@@ -196,17 +196,18 @@ fn entries(charter: &str, lines: &[EntryLine]) -> Result<Vec<TrustEntry>, Unveri
     let mut head = digest(charter)?;
     let mut all = Vec::with_capacity(lines.len());
     for line in lines {
+        // Whoever verifies the entry reads it strictly.
+        let envelope = Envelope::skim(line.envelope.as_bytes());
         let entry = TrustEntry {
             parent: head,
-            // Whoever verifies the entry reads it strictly.
             digest: TrustEntry::placeholder_digest(&line.envelope)
-                .or_else(|| Envelope::skim(line.envelope.as_bytes()).map(|read| read.digest()))
+                .or_else(|| envelope.as_ref().map(Envelope::digest))
                 .map_or_else(|| digest(&line.envelope), Ok)?,
             index: line.index,
             log_time: line.log_time,
             envelope: line.envelope.clone().into_bytes(),
         };
-        head = entry.head();
+        head = entry.head_of(envelope.as_ref());
         all.push(entry);
     }
     Ok(all)

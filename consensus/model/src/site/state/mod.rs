@@ -110,6 +110,7 @@ pub struct LiveIntent {
     /// Who signed it.
     pub by: Name,
     /// Its envelope, which every node verifies before it carries out an order.
+    #[serde(with = "serde_bytes")]
     pub envelope: Vec<u8>,
     /// Set when what it ordered is finished.
     pub finished: Option<Millis>,

@@ -38,6 +38,7 @@ pub struct Pending {
     /// Its newest record in the audit chain.
     pub index: u64,
     /// Its envelope with the signatures that count.
+    #[serde(with = "serde_bytes")]
     pub envelope: Vec<u8>,
 }
 
