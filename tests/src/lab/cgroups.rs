@@ -12,6 +12,8 @@ use anyhow::{Context as _, Result, ensure};
 use super::system;
 use crate::wait::eventually;
 
+/// The member for programs of this machine that were started in a laboratory's network.
+pub(super) const GUESTS: &str = "guests";
 /// Controllers that hosts get on a machine with one hierarchy for all; nspawn and systemd use them.
 const UNIFIED: [&str; 5] = ["cpu", "cpuset", "io", "memory", "pids"];
 /// How deep the folder of a laboratory may lie: below the group of the program that made it.
@@ -107,9 +109,25 @@ pub(super) fn make(tag: &str, member: &str) -> Result<Vec<PathBuf>> {
             enable(&above)?;
             enable(&lab)?;
         }
+        weigh(&lab)?;
         made.push(dir);
     }
     Ok(made)
+}
+
+/// Gives a laboratory a share of a busy processor that grows with its hosts. With the same share as a small one, three
+/// control plane nodes would lose their etcd. Up to two hosts have the weight of any other group.
+fn weigh(lab: &Path) -> Result<()> {
+    let hosts = folders(lab).iter().filter(|member| !member.ends_with(GUESTS)).count().clamp(2, 20);
+    // The default weights in versions 1 and 2 of control groups.
+    for (file, default) in [("cpu.shares", 1_024), ("cpu.weight", 100)] {
+        let file = lab.join(file);
+        if file.exists() {
+            fs::write(&file, (default * hosts / 2).to_string())
+                .with_context(|| format!("cannot write {}", file.display()))?;
+        }
+    }
+    Ok(())
 }
 
 /// Limits the processor time of a member's whole laboratory to `percent` of one core. The member cannot see a limit up there,
@@ -258,6 +276,23 @@ mod tests {
 
     mod as_root {
         use super::*;
+
+        #[test]
+        fn a_larger_laboratory_gets_more_of_the_processor() -> Result<()> {
+            let tag = format!("qb-lab-weight-{}", std::process::id());
+            let weight_with = |member: &str| {
+                let files = make(&tag, member)?
+                    .into_iter()
+                    .flat_map(|dir| ["cpu.shares", "cpu.weight"].map(|file| dir.with_file_name(file)));
+                let weight = files.filter_map(|file| fs::read_to_string(file).ok()).next_back();
+                anyhow::Ok(weight.context("no group has a weight")?.trim().parse::<u32>()?)
+            };
+            let weights = ["h1", "h2", "h3", GUESTS, "h4"].map(weight_with);
+            remove(&find(&tag)?)?;
+            let weights = weights.into_iter().collect::<Result<Vec<_>>>()?;
+            assert_eq!(Vec::from_iter(weights.iter().map(|weight| weight * 2 / weights[0])), [2, 2, 3, 3, 4]);
+            Ok(())
+        }
 
         #[test]
         fn a_frozen_process_goes_with_its_group() -> Result<()> {

@@ -60,9 +60,6 @@ pub use vm::Vm;
 /// Variable with which a laboratory of tests stays for a look.
 pub const KEEP: &str = "QB_LAB_KEEP";
 
-/// The control group of programs of this machine that run on the segment.
-const GUESTS: &str = "guests";
-
 /// A laboratory.
 #[derive(Debug)]
 pub struct Lab {
@@ -283,7 +280,7 @@ impl Lab {
         self.ensure_up()?;
         let script = r#"while [ "$1" != -- ]; do echo $$ >"$1/cgroup.procs"; shift; done; shift; exec "$@""#;
         let mut command = Command::new("/bin/sh");
-        command.args(["-euc", script, "sh"]).args(cgroups::make(&self.place.tag, GUESTS)?);
+        command.args(["-euc", script, "sh"]).args(cgroups::make(&self.place.tag, cgroups::GUESTS)?);
         command.args(["--", "/usr/bin/nsenter", &net::within(&self.place.net()), "--"]).arg(program);
         Ok(command)
     }
