@@ -200,8 +200,7 @@ impl Site for AgentSite {
     }
 
     async fn attestation(&self) -> Answer<Attestation> {
-        let document = crate::site::attestation::document(&self.with.attestor).await;
-        document.map_err(|_| Problem::internal("Reading the attestation"))
+        crate::site::attestation::document(&self.with.attestor).await
     }
 
     async fn charter(&self) -> Answer<String> {

@@ -27,6 +27,7 @@
 //! | [`session`] | login nonces and sessions |
 //! | [`sso`] | sessions by single sign-on |
 //! | [`mod@serve`] | listeners, connections, deadlines |
+//! | `compute` | [`compute()`]: long computations off the async workers |
 //! | [`limits`] | all limits, with their reasons |
 //! | [`openapi`] `openapi_payloads` | the OpenAPI document; `relay/portal/openapi.json` and `docs/api.md` are made from it |
 //! | [`paths`] | the paths of the API for clients |
@@ -47,6 +48,7 @@
 
 pub mod access;
 pub mod bundle_pieces;
+mod compute;
 pub mod door;
 pub mod error;
 pub mod fleet_bundles;
@@ -73,6 +75,7 @@ pub mod tunnel;
 pub mod view;
 
 pub use access::KeyRights;
+pub use compute::compute;
 pub use door::{Access, DoorConfig};
 pub use fleets::Fleets;
 pub use orgs::Orgs;

@@ -8,9 +8,7 @@ use parking_lot::Mutex;
 use qb_model::SiteId;
 use qb_model::attest::{Attestation, known_log};
 use qb_model::trust::TrustEntry;
-use qb_portal::view::{
-    AdminView, AlertView, BundleView, ClusterView, Head, IntentView, NodeView, Problem, SiteView,
-};
+use qb_portal::view::{AdminView, AlertView, BundleView, ClusterView, Head, IntentView, NodeView, SiteView};
 use qb_portal::{Answer, paths};
 use serde::de::DeserializeOwned;
 use tokio::sync::Notify;
@@ -83,7 +81,7 @@ impl ViewKind {
         if self != Self::Attestation {
             return Ok(work());
         }
-        tokio::task::spawn_blocking(work).await.map_err(|_| Problem::internal("Reading the attestation"))
+        qb_portal::compute("Reading the attestation", work).await
     }
 
     /// Whether the JSON is a valid view of this kind.

@@ -66,10 +66,9 @@ pub async fn handle(
         // Most members ask nothing more, and end the stream.
         let Ok(question) = stream.recv().await else { return Ok(()) };
         let KnockQuestion::Voters = wire::decode::<KnockQuestion>(&question).map_err(|e| e.to_string())?;
-        let document = attestation::document(&listener.attestor).await.map_err(|e| e.to_string())?;
-        let proof = tokio::task::spawn_blocking(move || serde_json::to_vec(&document))
-            .await
-            .map_err(|e| e.to_string())?;
+        let document = attestation::document(&listener.attestor).await.map_err(|e| e.detail)?;
+        let proof = qb_portal::compute("Encoding the attestation", move || serde_json::to_vec(&document));
+        let proof = proof.await.map_err(|e| e.detail)?;
         stream.send(proof.map_err(|e| e.to_string())?.into()).await.map_err(|e| e.to_string())?;
     }
     stream.close().await.map_err(|e| e.to_string())

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use qb_model::attest::{Attestation, Proof, SignedBody};
 use qb_model::state::SiteState;
-use tokio::task::{JoinError, spawn_blocking};
+use qb_portal::{Answer, compute};
 
 use super::Attestor;
 use super::leader::roster;
@@ -21,7 +21,7 @@ const CATCH_UP: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// The thread that copies the trust log was interrupted.
-pub async fn document(attestor: &Arc<Attestor>) -> Result<Attestation, JoinError> {
+pub async fn document(attestor: &Arc<Attestor>) -> Answer<Attestation> {
     let mut why = None;
     if !attestor.node.raft().is_leader() {
         let leader = attestor.node.raft().leader;
@@ -46,7 +46,7 @@ pub async fn document(attestor: &Arc<Attestor>) -> Result<Attestation, JoinError
     }
     let why = why.or_else(|| attestor.store.why());
     let (store, state) = (Arc::clone(&attestor.store), attestor.node.site());
-    spawn_blocking(move || Attestation { why, ..prove(&store, &state, checkpoint) }).await
+    compute("Reading the attestation", move || Attestation { why, ..prove(&store, &state, checkpoint) }).await
 }
 
 /// Combines a checkpoint with everything that is needed to verify it, starting from the charter. This copies the whole

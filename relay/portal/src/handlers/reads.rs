@@ -391,8 +391,8 @@ pub(crate) async fn attestation(context: RequestContext, query: QueryParams<Proo
         attestation.leave_out(known);
         serde_json::to_string(&attestation)
     };
-    let json = tokio::task::spawn_blocking(encode).await.ok().and_then(Result::ok);
-    let json = json.ok_or_else(|| Problem::internal("Encoding the attestation"))?;
+    let what = "Encoding the attestation";
+    let json = crate::compute::compute(what, encode).await?.map_err(|_| Problem::internal(what))?;
     Ok(([(header::CONTENT_TYPE, "application/json")], json))
 }
 
