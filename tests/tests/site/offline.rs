@@ -65,6 +65,10 @@ fn orders_wait_at_a_relay_that_lacks_the_last_records() {
 }
 
 fn from_the_copied_state(linked: &mut Linked) -> Result<()> {
+    // A copy counts only if the present voters have signed it, and the site is killed as soon as there is one.
+    eventually(SOON * 3, "all machines vote", || {
+        run(linked, "qb site status | grep '3 of 3 voters answer'")
+    })?;
     // The relay misses the records whose bodies the site drops.
     linked.relay.kill();
     super::audit_archive::order(&mut linked.site, 600)?;
