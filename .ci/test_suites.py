@@ -345,6 +345,14 @@ class Recipes(unittest.TestCase):
                     is_named = re.search(rf"--test {name}(?![\w-])|binary\({name}\)", self.code)
                     self.assertTrue(is_named, f"no recipe of the justfile runs `--test {name}`")
 
+    def test_no_library_has_unit_tests_that_are_switched_off(self) -> None:
+        packages = printed("cargo", "metadata", "--no-deps", "--offline", "--format-version=1")["packages"]
+        targets = (target for package in packages for target in package["targets"])
+        switched_off = (t for t in targets if not t["test"] and {"lib", "cdylib"} & set(t["kind"]))
+        files = (file for target in switched_off for file in pathlib.Path(target["src_path"]).parent.rglob("*.rs"))
+        with_tests = [str(file) for file in files if re.search(r"#\[(tokio::)?test\b", file.read_text())]
+        self.assertEqual(with_tests, [], "remove `test = false` from the manifests of their crates")
+
     def test_what_one_recipe_skips_another_one_selects(self) -> None:
         for word in re.findall(r"--skip[ =](\w+)", self.code):
             self.assertTrue(re.search(rf'test-kubernetes ("[\w ]*)?\b{word}\b', self.code), f"no recipe runs {word}")
