@@ -14,8 +14,8 @@ LEVELS = {"ci": ("ci",), "all": ("ci", "all"), "long": ("long",)}
 # Bytes of memory that suites need for each core that they keep busy.
 MEMORY_PER_CORE = 6 << 30
 # Suites ask for what they need at their busiest, and wait for much of the time. While cores are idle, they may together
-# ask for this many times the machine's cores. On two cores that is three laboratories of three hosts. More would starve
-# each other.
+# ask for this many times the machine's cores. On two cores that is three laboratories of three hosts. If all three get
+# busy at once, each has two thirds of a core, which is close to what etcd needs on a slow machine.
 OVERCOMMIT = 1.7
 
 
