@@ -30,14 +30,23 @@ END
 k create service clusterip shop --tcp=80:8080; k create ingress shop --rule='shop.example/*=shop:80'
 k rollout status daemonset/shop --timeout=200s"#;
 
-/// Reads and writes through this node's own way to the API, as its kubelet and its pods do, one line for each request.
+/// Writes to the API through this node's balancer, as its kubelet does, and prints one line for each write.
+///
+/// A server that has begun to shut down answers a new request on an open connection with 503 and `Retry-After`. client-go
+/// then sends it again, up to ten times. This client does so once, and lists those answers in `/run/deferred`.
 const API_LOAD: &str = r#"for part in certificate key; do
     sed -n "s/.*client-$part-data: //p" /etc/kubernetes/admin.conf | base64 -d
 done >/run/admin.pem
-while test -e /run/load; do
-    curl -s -m 30 -o /dev/null -w '%{http_code} %{time_total}\n' --cacert /etc/kubernetes/pki/ca.crt --cert /run/admin.pem \
-        -X PATCH -H content-type:application/merge-patch+json \
+write() {
+    curl -s -m 30 -o /dev/null -w '%{http_code} %{time_total} %header{retry-after}' \
+        --cacert /etc/kubernetes/pki/ca.crt --cert /run/admin.pem -X PATCH -H content-type:application/merge-patch+json \
         -d "{\"stringData\":{\"at\":\"$(date +%N)\"}}" https://127.0.0.1:6444/api/v1/namespaces/default/secrets/load
+}
+: >/run/deferred
+while test -e /run/load; do
+    set -- $(write)
+    if [ "$1" = 503 ] && [ -n "$3" ]; then echo "$*" >>/run/deferred; sleep "$3"; set -- $(write); fi
+    echo "$*"
     sleep 0.5
 done >/run/answers"#;
 
@@ -153,7 +162,7 @@ fn options(site: &Site<'_>) -> Result<()> {
     run(
         first,
         "no write has failed",
-        r#"rm /run/load; echo "$(grep -vc ^200 /run/answers) of $(wc -l </run/answers) writes failed, the slowest took $(sort -nk2 /run/answers | tail -1)"
+        r#"rm /run/load; echo "$(grep -vc ^200 /run/answers) of $(wc -l </run/answers) writes failed, $(wc -l </run/deferred) were sent twice, the slowest took $(sort -nk2 /run/answers | tail -1)"
         test -s /run/answers; test -z "$(grep -v ^200 /run/answers | tee /dev/stderr)"; stored load | grep -aq secretbox:v1:qb-2:"#,
     )?;
     // As docs/guides/options.md says to check it.
