@@ -51,6 +51,13 @@ fn story(fleet: &Fleet, nodes: &[Host]) -> Result<()> {
         first.eventually(ENTER, "all nodes have the version", |first| {
             fleet.await_nodes(first, CLUSTER, &members, version)
         })?;
+        if version == Version::second()? {
+            // A node that lost them would get them back a little later, with one more restart.
+            nodes
+                .iter()
+                .try_for_each(|node| node.shell(HAS_OPTIONS).map(drop))
+                .context("the upgrade lost options")?;
+        }
         first.eventually(LATE, "the bundle's programs run", run_what_is_bundled)?;
         for node in nodes {
             node.eventually(LATE, "the options hold", |node| node.shell(HAS_OPTIONS))?;

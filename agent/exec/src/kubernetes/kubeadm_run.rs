@@ -133,7 +133,7 @@ async fn upgrade(host: &Host, run: &Kubeadm, upgrades_etcd: bool) -> Result<Opti
         }
         error
     })?;
-    manual_edits::keep_kubelet(host, run)?;
+    run.tree.iter().try_for_each(|tree| manual_edits::keep_kubelet(host, tree))?;
     kubelet::drop_cgroup_driver(host, &run.version)?;
     if run.verb == KubeadmVerb::UpgradeApply {
         kubelet::drop_shared_cgroup_driver(host, &run.version).await?;

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use qb_drivers::RelPath;
+use qb_drivers::groups::files::options_besides;
 use qb_drivers::host_step::Kubeadm;
 use qb_drivers::kubeadm::manual_edits::{self, Manifests, ManualEdits};
 
@@ -12,6 +13,7 @@ use super::api::kubectl;
 use super::containers::ctr;
 use super::kubeadm::{MANIFESTS, PARTS};
 use super::kubelet;
+use crate::config::groups;
 use crate::config::options::stored::{read, stored, write};
 use crate::host::Host;
 use crate::host::files::{CURRENT, rel_path};
@@ -213,7 +215,7 @@ fn record_path(tree: &str) -> String {
 }
 
 /// After `init` or `join`: records the kubelet's configuration, so that an upgrade can tell what was edited since.
-pub(super) fn record_kubelet(host: &Host) -> Result<(), StepError> {
+pub(crate) fn record_kubelet(host: &Host) -> Result<(), StepError> {
     let tree = host.dir.link(&rel_path(CURRENT)?).map_err(|e| StepError::disk(CURRENT, &e))?;
     let Some((tree, text)) = tree.zip(read(&host.root, kubelet::CONFIG)?) else { return Ok(()) };
     write(&host.dir, &record_path(&tree), &text)
@@ -225,19 +227,27 @@ pub(super) fn copy_kubelet_record(host: &Host, from: &RelPath, to: &RelPath) -> 
     record.map_or(Ok(()), |text| write(&host.dir, &record_path(to.as_str()), &text))
 }
 
-/// After `upgrade`: records the kubelet's new configuration, and applies the edits of the old one to it. kubeadm takes patches
-/// for this file only from 1.25 on.
-pub(super) fn keep_kubelet(host: &Host, run: &Kubeadm) -> Result<(), StepError> {
-    let Some((tree, new)) = run.tree.as_ref().zip(read(&host.root, kubelet::CONFIG)?) else { return Ok(()) };
+/// After `upgrade` to `tree`: records the kubelet's new configuration, and applies the edits of the old one and the cluster's options
+/// to it. kubeadm takes patches for this file only from 1.25 on.
+pub(crate) fn keep_kubelet(host: &Host, tree: &RelPath) -> Result<(), StepError> {
+    let Some(new) = read(&host.root, kubelet::CONFIG)? else { return Ok(()) };
     write(&host.dir, &record_path(tree.as_str()), &new)?;
     let Some(live) = file_before(host, tree, kubelet::CONFIG)? else { return Ok(()) };
     let base = read(&host.dir, &record_path(tree_before(host, tree)?.as_str()))?;
-    let merged = manual_edits::kubelet(base.as_deref().map(String::as_str), &live, &new);
-    let Some((text, names)) = merged.map_err(|why| cannot_keep(kubelet::CONFIG, &why))? else {
-        return Ok(());
-    };
-    eprintln!("keeping these fields of /{}: {}", kubelet::CONFIG, names.join(", "));
-    write(&host.root, kubelet::CONFIG, &text)
+    let failed = |why: String| cannot_keep(kubelet::CONFIG, &why);
+    let mut edited = None;
+    if let Some((text, names)) =
+        manual_edits::kubelet(base.as_deref().map(String::as_str), &live, &new).map_err(failed)?
+    {
+        eprintln!("keeping these fields of /{}: {}", kubelet::CONFIG, names.join(", "));
+        edited = Some(text);
+    }
+    // A node that needs the options to read Secrets gets them while kubeadm joins it. They are in the record then, and are no edits.
+    let of_groups = groups::on_host::record_at(&host.dir, groups::on_host::RECORD)?.before;
+    let options =
+        options_besides(&stored(&host.dir)?.unwrap_or_default(), |name| of_groups.contains_key(name));
+    let text = options.kubelet(edited.as_deref().unwrap_or(&new)).map_err(failed)?.or(edited);
+    text.map_or(Ok(()), |text| write(&host.root, kubelet::CONFIG, &text))
 }
 
 #[cfg(test)]

@@ -307,3 +307,23 @@ async fn markers_belong_to_one_upgrade() {
     node.back("1.20.3").await.unwrap();
     assert!(node.at("cluster", UPGRADED).exists() && !node.at("cluster", AWAIT_KUBELET).exists());
 }
+
+#[test]
+fn the_kubelet_keeps_its_options_even_if_it_got_them_while_it_joined() {
+    use crate::kubernetes::manual_edits::{keep_kubelet, record_kubelet};
+
+    let (node, of_kubeadm) = (node(true), "kind: KubeletConfiguration\n");
+    let options = qb_drivers::options::Published::default()
+        .next(&[("kubelet.maxPods".into(), "150".into())].into(), true);
+    let with_options = options.kubelet(of_kubeadm).unwrap().unwrap();
+    node.write("root", CONFIG, &with_options);
+    node.write("cluster", "options.json", &serde_json::to_string(&options).unwrap());
+    record_kubelet(&node.host).unwrap();
+    node.write("root", CONFIG, &format!("{}\npodPidsLimit: 7\n", with_options.trim_end()));
+
+    store(&node.host, &tree("1.20.3")).unwrap();
+    node.write("root", CONFIG, of_kubeadm);
+    keep_kubelet(&node.host, &tree("1.20.3")).unwrap();
+    let kept = fs::read_to_string(node.at("root", CONFIG)).unwrap();
+    assert!(kept.contains("maxPods: 150") && kept.contains("podPidsLimit: 7"), "{kept}");
+}
