@@ -6,7 +6,7 @@ use sha2::{Digest as _, Sha256};
 use crate::basics::ids::{Digest, Generation, Millis, NodeId, PublicKey, SiteId, Version};
 use crate::judgement::trust::{TrustEntry, TrustState};
 use crate::orders::action::Action;
-use crate::site::assignment::{AssignmentError, Citation, signed_intent, trusted};
+use crate::site::assignment::{AssignmentError, Citation, check_floor, signed_intent, trusted};
 
 /// What a node's command says as its stage when it answers an agent order.
 pub const AGENT_STAGE: u8 = 255;
@@ -114,6 +114,7 @@ pub fn verify_agent_order_under(
     grounds: &AgentGrounds,
     floor: &AgentFloor,
 ) -> Result<VerifiedAgentOrder, AssignmentError> {
+    check_floor(trust, floor.site, &floor.trust_head)?;
     if order.site != floor.site || order.node != floor.node {
         return Err(AssignmentError::NotForMe);
     }

@@ -9,7 +9,7 @@ use sha2::{Digest as _, Sha256};
 pub use verified::{
     AssignmentError, Floor, Grounds, VerifiedAssignment, trusted, trusted_after, verify, verify_under,
 };
-pub(crate) use verified::{cited, implied, installs, manages, replaces};
+pub(crate) use verified::{check_floor, cited, implied, installs, manages, replaces};
 
 use crate::basics::ids::{Digest, Generation, HostName, Millis, Name, NodeId, SiteId, Version};
 pub use crate::judgement::cited::{Citation, signed_intent};

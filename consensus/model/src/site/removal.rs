@@ -7,7 +7,7 @@ use crate::basics::ids::{Digest, Generation, Millis, NodeId};
 use crate::judgement::trust::TrustState;
 use crate::orders::action::{Action, NodeRole};
 use crate::site::assignment::{Assignment, AssignmentError, Citation, Floor, Grounds, Member, Stage};
-use crate::site::assignment::{cited, installs, trusted};
+use crate::site::assignment::{check_floor, cited, installs, trusted};
 
 /// A node that leaves and is still in its cluster, as the state keeps it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,6 +74,7 @@ pub fn verify_removal_under(
     grounds: &Grounds,
     floor: &Floor,
 ) -> Result<VerifiedRemoval, AssignmentError> {
+    check_floor(trust, floor.site, &floor.trust_head)?;
     if order.site != floor.site || order.node == floor.node || order.stage != Stage::Leave {
         return Err(AssignmentError::NotForMe);
     }

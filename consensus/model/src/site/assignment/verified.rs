@@ -141,10 +141,18 @@ pub fn trusted_after(
         None => replay_log(&charter, log),
     };
     let trust = trust.map_err(|e| trust_error(e.to_string()))?;
-    if !trust.contains(seen) {
-        return Err(trust_error("it does not contain the one that this node has seen".into()));
+    check_floor(&trust, site, seen).map(|()| trust)
+}
+
+/// Checks that a trust log is that of a node's site, and contains the head that the node has seen.
+pub(crate) fn check_floor(trust: &TrustState, site: SiteId, seen: &Digest) -> Result<(), AssignmentError> {
+    if trust.site() != site {
+        return Err(AssignmentError::NotForMe);
     }
-    Ok(trust)
+    if !trust.contains(seen) {
+        return Err(AssignmentError::Trust("it does not contain the one that this node has seen".into()));
+    }
+    Ok(())
 }
 
 /// Verifies an order by signed intents alone, so that the agent need not be trusted. Returns it with the head of the
@@ -171,6 +179,7 @@ pub fn verify_under(
     grounds: &Grounds,
     floor: &Floor,
 ) -> Result<VerifiedAssignment, AssignmentError> {
+    check_floor(trust, floor.site, &floor.trust_head)?;
     if assignment.site != floor.site || assignment.node != floor.node {
         return Err(AssignmentError::NotForMe);
     }
