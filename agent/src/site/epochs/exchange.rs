@@ -194,6 +194,9 @@ pub(crate) fn under_own_trust(known: &SiteState, new: &TrustState) -> Result<(),
     if new.extends(known.trust()) {
         return Ok(());
     }
+    if new.contains(&known.trust().head()) {
+        return Err("its trust log was compacted by other owners than those that this node knows".to_owned());
+    }
     let root = new.root().map(|root| root.digest);
     let entry = new.log().iter().find(|entry| Some(entry.digest) == root);
     let entry = entry.ok_or("its trust log does not contain the intent that began it")?;
