@@ -3,9 +3,9 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-/// Bytes of a registration: charter, a whole trust log, the envelope, as JSON.
-pub const REGISTER_BYTES: usize = 8 * 1024 * 1024;
-/// Longest time for a registration to arrive: 8 MiB at 1 Mbit/s.
+/// Bytes of a registration: charter, a whole trust log, the envelope, as JSON. That writes each byte of the log as a number.
+pub const REGISTER_BYTES: usize = 4 * qb_model::limits::TRUST_BYTES;
+/// Longest time for a registration to arrive: the largest at 1.5 Mbit/s.
 pub const REGISTER_DEADLINE: Duration = Duration::from_secs(90);
 /// Registrations that are verified at the same time: each may have thousands of signatures.
 pub const REGISTERING: usize = 2;
@@ -243,8 +243,8 @@ pub const FLEET_PAGE_BYTES: usize = 2 * 1024 * 1024;
 pub const PENDING_AUTHOR: usize = 16;
 /// Orders of a fleet whose parts are kept in memory.
 pub const CACHED_PARTS: usize = 8;
-/// Bytes of the proof for a site's reports. A usual one has 3 KiB; after a restore it includes the trust log.
-pub const PROOF_BYTES: usize = 1024 * 1024;
+/// Bytes of the proof for a site's reports. A usual one has 3 KiB; after a restore it includes the trust log, as an attestation does.
+pub const PROOF_BYTES: usize = qb_model::limits::ATTESTATION_BYTES;
 /// Results of one response that are verified: more than a site has orders.
 pub const RESULTS_SITE: usize = 512;
 /// How long a site may take to receive and commit an offer.

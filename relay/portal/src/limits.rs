@@ -30,6 +30,8 @@ pub const FLEET_SYNC_DEADLINE: Duration = Duration::from_secs(70);
 pub const FLEET_BATCH: usize = 200;
 /// Bytes of a list of that many site ids.
 pub const FLEET_BATCH_BYTES: usize = 16 * 1024;
+/// An answer with proofs ends with the one that takes it to so many bytes. That of a restored site has its trust log.
+pub const FLEET_PROOFS_BYTES: usize = 24 * 1024 * 1024;
 /// Uploads at the same time: each needs one MiB of memory and writes to the disk.
 pub const UPLOADS: usize = 2;
 /// Bytes of one file of the web portal after decompression: three times the largest, the WebAssembly module.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use qb_model::{Digest, Name, SiteId};
+use qb_portal::limits::FLEET_PROOFS_BYTES;
 
 use super::sql::{Row, Value, values};
 use super::{Store, StoreError};
@@ -93,12 +94,18 @@ impl Store {
             Ok(if row.id(2)? == fleet.0 { Some((row.site(0)?, row.text(1)?)) } else { None })
         };
         self.read(move |db| {
-            let mut proofs = Vec::new();
+            let (mut proofs, mut bytes) = (Vec::new(), 0);
             for chunk in sites.chunks(PROOFS_PER_QUERY) {
                 // Padded, so that there is only one statement to prepare.
                 let mut ids = Vec::from_iter(chunk.iter().copied().map(Value::from));
                 ids.resize(PROOFS_PER_QUERY, Value::Null);
-                proofs.extend(db.all(&sql, &ids, read)?.into_iter().flatten());
+                for (site, proof) in db.all(&sql, &ids, read)?.into_iter().flatten() {
+                    bytes += proof.len();
+                    proofs.push((site, proof));
+                    if bytes >= FLEET_PROOFS_BYTES {
+                        return Ok(proofs);
+                    }
+                }
             }
             Ok(proofs)
         })

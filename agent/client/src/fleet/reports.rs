@@ -12,6 +12,7 @@ use qb_model::fleet::report::{ReportError, ReportProof, Reporters, SignedReport,
 use qb_model::fleet::selector::Selector;
 use qb_model::fleet::summary::SiteInput;
 use qb_model::{Digest, Millis, SiteId};
+use qb_portal::limits::FLEET_PROOFS_BYTES;
 use qb_portal::view::{FleetProofView, FleetProofsRequest, FleetReportsView, FleetSiteView};
 
 use super::FleetSession;
@@ -38,6 +39,14 @@ struct Known {
 }
 
 type Cache = BTreeMap<SiteId, Known>;
+
+/// The sites for which a full answer had no room. They are fewer than were asked for, so asking again comes to an end.
+fn left_out(asked: &[SiteId], proofs: &[FleetProofView]) -> Vec<SiteId> {
+    let is_full = proofs.iter().map(|one| one.proof.len()).sum::<usize>() >= FLEET_PROOFS_BYTES;
+    let rest =
+        Vec::from_iter(asked.iter().copied().filter(|site| proofs.iter().all(|one| one.site != *site)));
+    if is_full && rest.len() < asked.len() { rest } else { Vec::new() }
+}
 
 /// The answers so far of a command that asks repeatedly, so that it fetches and verifies only what has changed.
 #[derive(Debug, Default)]
@@ -195,11 +204,14 @@ impl FleetSession {
         let is_new = |view: &&FleetSiteView| {
             view.report.is_some() && cache.get(&view.site).is_none_or(|known| known.proof != view.proof)
         };
-        let wanted: Vec<SiteId> = views.values().filter(is_new).map(|view| view.site).collect();
+        let mut wanted: Vec<SiteId> = views.values().filter(is_new).map(|view| view.site).collect();
         let mut refused = BTreeMap::new();
-        for sites in wanted.chunks(PROOFS_PER_REQUEST) {
-            let request = FleetProofsRequest { sites: sites.to_vec() };
+        while !wanted.is_empty() {
+            let request = FleetProofsRequest {
+                sites: wanted.split_off(wanted.len().saturating_sub(PROOFS_PER_REQUEST)),
+            };
             let proofs: Vec<FleetProofView> = self.client.post(&self.path("/proofs"), &request).await?;
+            wanted.extend(left_out(&request.sites, &proofs));
             let verified = in_parallel(&proofs, |one| parse::<ReportProof>(&one.proof)?.verify(one.site));
             for (site, voters) in proofs.iter().map(|one| one.site).zip(verified) {
                 let Some(view) = views.get(&site) else { continue };
@@ -277,5 +289,14 @@ mod tests {
         assert!(verify(None, seen.first()).is_err() && verify(Some(&text), None).is_err());
         assert_eq!(seen.map(|known| verify(Some(&text), Some(&known)).is_ok()), [true, true, false, false]);
         Ok(())
+    }
+
+    #[test]
+    fn only_the_sites_that_a_full_answer_left_out_are_asked_for_again() {
+        let [first, second, stranger] = [1, 2, 3].map(|byte| SiteId(Digest([byte; 32])));
+        let answer = |site, bytes| [FleetProofView { site, proof: " ".repeat(bytes) }];
+        assert_eq!(left_out(&[first, second], &answer(first, FLEET_PROOFS_BYTES)), [second]);
+        assert_eq!(left_out(&[first, second], &answer(first, 3_000)), []);
+        assert_eq!(left_out(&[first, second], &answer(stranger, FLEET_PROOFS_BYTES)), []);
     }
 }

@@ -187,7 +187,7 @@ pub struct FleetSiteView {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FleetProofsRequest {
-    /// At most 200 sites.
+    /// At most 200 sites. The answer ends once it has 24 MiB; ask again for the others then.
     #[schema(value_type = Vec<String>, max_items = 200)]
     pub sites: Vec<SiteId>,
 }

@@ -954,7 +954,7 @@ export interface components {
         };
         /** @description Asks for the membership proofs of sites. */
         FleetProofsRequest: {
-            /** @description At most 200 sites. */
+            /** @description At most 200 sites. The answer ends once it has 24 MiB; ask again for the others then. */
             sites: string[];
         };
         /** @description The proof that the signer of a site's report is a member of the site. */
