@@ -66,8 +66,14 @@ fn a_site_that_is_full_lets_go_and_takes_no_more() {
     site.must("opal", create("red"), &[OPAL]);
     let attach = site.must("opal", attach_auto("red", 1), &[OPAL]);
     assert!(ordered(&site.state) <= site.state.ordered_bytes());
+    let warns = |site: &Site| {
+        let watch = crate::alerts::Watch::of(site.clone());
+        watch.kept.list().iter().any(|alert| alert.rule.word() == "site-nearly-full")
+    };
+    assert!(!warns(&site));
     // Few bytes yet. Orders to a thousand members that name a thousand would be many.
     site.state = with_crowd(&site.state, 1_000);
+    assert!(warns(&site));
     for action in [create("green"), authorize(&[110]), set_addon("blue", "dns", &["kind: Service"])] {
         let planned = site.intent("opal", action.clone());
         assert_eq!(site.state.preview(&planned).map(drop).unwrap_err().code(), "site_full");
@@ -85,6 +91,7 @@ fn a_site_that_is_full_lets_go_and_takes_no_more() {
     site.must("opal", detach("blue", &[104]), &[OPAL]);
     site.must("olga", delete("blue"), &[OLGA]);
     site.must("opal", create("green"), &[OPAL]);
+    assert!(!warns(&site));
 }
 
 #[test]
