@@ -119,6 +119,7 @@ FAULTS = {
     "org-keys-last": ("relay", "rights::", 0),
     # The fleet log and its people
     "unsigned-fleet-entry": ("model", "trust::fleet::log", 0),
+    "any-short-entry": ("model", "fleet_orders::people::a_door", 0),
     "unlinked-fleet-entry": ("model", "trust::fleet::log", 0),
     "fleet-approval-repeats": ("model", "trust::fleet::log", 0),
     "one-fleet-owner-is-enough": ("model", "trust::fleet::log", 0),

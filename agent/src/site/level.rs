@@ -63,7 +63,8 @@ impl Proposer {
     }
 
     /// Raises the feature level ahead of the log of a fleet that began with a trusted portal. The site's owners asked for
-    /// that by joining it. Also raises it ahead of a long backlog of orders, if all agents support that.
+    /// that by joining it. Also raises it ahead of a long backlog of orders or a compaction of the fleet's people, if all agents
+    /// support that.
     pub(super) async fn raise_for_offer(
         &self,
         offer: &Offer,
@@ -71,7 +72,7 @@ impl Proposer {
     ) -> Result<(), ProposeAnswer> {
         let state = self.node.site();
         let Some(level) = state.level_for_offer(offer) else {
-            if !state.needs_backlog_level(offer) {
+            if !state.needs_backlog_level(offer) && !state.needs_compact_level(offer) {
                 return Ok(());
             }
             if let Some(why) = undecided(&self.node, BACKLOG_LEVEL) {

@@ -200,7 +200,10 @@ impl VerifiedSite {
             false => held.iter().position(|entry| entry.parent == first.parent),
         });
         let known = &held[start.unwrap_or(0)..];
-        if start.is_some_and(|start| start > 0) && known.starts_with(entries) {
+        // A compaction may have replaced their envelopes since.
+        let is_known =
+            entries.iter().map(|it| it.digest).eq(known.iter().take(entries.len()).map(|it| it.digest));
+        if start.is_some_and(|start| start > 0) && is_known {
             return Ok(0);
         }
         let further =

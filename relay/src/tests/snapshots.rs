@@ -164,6 +164,40 @@ async fn sites_are_the_same_after_a_restart_and_share_their_fleets_people() {
 }
 
 #[tokio::test]
+async fn sites_share_their_fleets_people_after_a_compaction() {
+    let (dir, mut fleet) = (tempfile::tempdir().unwrap(), found("compacted"));
+    add_people(&mut fleet, 20);
+    let (mut sites, relay) =
+        ([member("plant", &fleet), member("mill", &fleet)], open(dir.path()).await.unwrap());
+    let last = sites[0].trust.log().last().unwrap().clone();
+    change(&mut fleet, Change::Compact {});
+    for site in &mut sites {
+        register(&relay, site).await;
+        follow(&relay, site, &fleet).await;
+        assert_holds(&relay, site, "after the compaction").await;
+    }
+    // A standby may still send an entry that is short by now.
+    relay.site(&sites[0].trust.site()).unwrap().extend_trust(&relay.store, vec![last]).await.unwrap();
+    relay.close().await;
+    drop(relay);
+
+    let database = rusqlite::Connection::open(dir.path().join(FILE)).unwrap();
+    let shared: u32 = database.query_row("SELECT count(*) FROM trust_shared", [], |row| row.get(0)).unwrap();
+    assert_eq!(shared, 22, "each entry once, and none in its former form");
+    run(dir.path(), "DELETE FROM snapshots");
+    let relay = open(dir.path()).await.unwrap();
+    for site in &sites {
+        assert_holds(&relay, site, "after a replay").await;
+        assert_eq!(
+            relay.site(&site.trust.site()).unwrap().verified().trust.log().len(),
+            2,
+            "only its own entries"
+        );
+    }
+    relay.close().await;
+}
+
+#[tokio::test]
 async fn a_damaged_or_outdated_snapshot_is_replaced_by_a_replay() {
     let (dir, mut fleet) = (tempfile::tempdir().unwrap(), found("damaged"));
     add_people(&mut fleet, 20);

@@ -312,8 +312,10 @@ pub const DERIVED_BYTES: usize = 3 * ENVELOPE_BYTES;
 pub const FLEET_ORDER_MS: u64 = 366 * DAY_MS;
 /// How many entries may be appended to a fleet's log while a proposed one waits for signatures.
 pub const FLEET_PROPOSAL_ENTRIES: u64 = 1_024;
-/// Bytes of a fleet's people entries, which every site keeps in its trust log. Removals may exceed it.
+/// Bytes of a fleet's people entries since its last compaction, which every site keeps in its trust log. Removals may exceed it.
 pub const FLEET_PEOPLE_BYTES: u64 = 1_536 * 1024;
+/// The same together with those that compactions have shortened. A site that joins again holds them twice.
+pub const FLEET_PEOPLE_TOTAL_BYTES: u64 = TRUST_BYTES as u64 / 2;
 /// Bytes of one site's part of a fleet order.
 pub const FLEET_PART_BYTES: usize = 224 * 1024;
 /// Sites of one fleet.

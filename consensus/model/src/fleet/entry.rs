@@ -4,6 +4,7 @@
 
 mod body;
 mod signed;
+mod subject;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -17,7 +17,7 @@ use crate::basics::ids::{Digest, Millis, Name, SiteId};
 use crate::basics::limits::{FLEET_CHANNELS, FLEET_SITES, ISSUED_AHEAD_MS};
 use crate::basics::words::span;
 use crate::fleet::entry::{Body, Entry, FleetError, ListedSite, SignedEntry};
-use crate::judgement::trust::{Chain, People};
+use crate::judgement::trust::{Chain, Compaction, Held, People};
 use crate::orders::action::{Action, Channel, FleetHead, FleetLimits, Label};
 use crate::orders::outcome::Reason;
 use crate::signing::envelope::Envelope;
@@ -100,21 +100,35 @@ impl FleetLog {
 
     fn push(&mut self, mut chain: Chain, signed: SignedEntry) -> Result<&SignedEntry, FleetError> {
         chain.advance(&self.people, &signed)?;
-        self.apply(chain, signed)
+        if signed.entry().body.is_people() {
+            self.people = self.people_after(&signed)?;
+        }
+        Ok(self.store(chain, signed))
     }
 
-    /// Applies an entry, which is the head of `chain`.
-    fn apply(&mut self, chain: Chain, signed: SignedEntry) -> Result<&SignedEntry, FleetError> {
-        if signed.entry().body.is_people() {
-            self.people = self.people.changed_by(&signed)?;
-        } else if self.check_content(&signed).is_ok() {
+    /// The people after a people entry, whoever has signed it.
+    fn people_after(&self, signed: &SignedEntry) -> Result<People, FleetError> {
+        let mut people = self.people.changed_by(signed)?;
+        self.compaction_by(signed)?.iter().for_each(|compaction| people.count_compaction(compaction));
+        Ok(people)
+    }
+
+    /// What sites do to the earlier people entries when they get this one. None unless it is a compaction.
+    fn compaction_by(&self, signed: &SignedEntry) -> Result<Option<Compaction>, FleetError> {
+        let people = self.entries.iter().filter(|earlier| earlier.entry().body.is_people());
+        let chain = || Vec::from_iter(people.map(|earlier| Held::Whole(Arc::clone(earlier))));
+        signed.is_compaction().then(|| Compaction::of(&chain(), &self.people)).transpose()
+    }
+
+    /// Adds an entry, which is the head of `chain`. The caller has applied it if it is a people entry.
+    fn store(&mut self, chain: Chain, signed: SignedEntry) -> &SignedEntry {
+        if signed.entry().body.is_people() || self.check_content(&signed).is_ok() {
             self.record(signed.entry());
         } else {
             self.ignored.insert(signed.entry().seq);
         }
         self.chain = chain;
-        self.entries.push(Arc::new(signed));
-        Ok(&self.entries[self.entries.len() - 1])
+        self.entries.push_mut(Arc::new(signed))
     }
 
     fn record(&mut self, entry: &Entry) {
@@ -188,7 +202,7 @@ impl FleetLog {
 
     fn check_content(&self, signed: &SignedEntry) -> Result<(), FleetError> {
         match &signed.entry().body {
-            body if body.is_people() => self.people.changed_by(signed).map(drop),
+            body if body.is_people() => self.people_after(signed).map(drop),
             Body::Pause { order } | Body::Resume { order, .. } | Body::Withdraw { order } => {
                 self.check_control(&signed.entry().by, *order)
             }

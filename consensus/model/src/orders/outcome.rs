@@ -361,6 +361,9 @@ impl Reason {
             Self::KeyRevoked { .. } | Self::WeakKey { .. } => "make a new key: qb key new NAME".into(),
             Self::Busy { .. } => "wait for some intents to expire, then try again".into(),
             Self::Cap { what, .. } if what == FULL_TRUST_LOG => "have an owner make room: qb admin compact".into(),
+            Self::Cap { what, .. } if what == FULL_FLEET_PEOPLE => {
+                "have an owner make room: qb fleet admin compact".into()
+            }
             Self::Cap { what, .. } => format!("remove some {what} first"),
             Self::UnknownNode { .. } | Self::NodeNotInPool { .. } | Self::NotEnoughNodes { .. } => {
                 "qb node list".into()
@@ -386,6 +389,8 @@ impl Reason {
 /// What [`Reason::Cap`] names if the trust log is full.
 // Wording is fixed: rejections are stored.
 pub(crate) const FULL_TRUST_LOG: &str = "entries of the trust log";
+/// What it names if a fleet has no room for a change of people.
+pub(crate) const FULL_FLEET_PEOPLE: &str = "bytes of changes to the fleet's people";
 
 #[cfg(test)]
 mod tests {

@@ -102,6 +102,7 @@ fn people() -> Value {
         variant("policy", "Sets how many owners must sign.", &json!({"owners_needed": integer("Their number.")}), &[]),
         variant("recovery", "Replaces the recovery keys.", &json!({"recovery": recovery()}), &[]),
         variant("portal", "Locks or unlocks a fleet that was made in a portal.", &json!({"trusted": trusted}), &[]),
+        variant("compact", "Has sites shorten the earlier changes, to make room.", &json!({}), &[]),
     ]})
 }
 

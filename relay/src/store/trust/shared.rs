@@ -44,7 +44,8 @@ pub(super) fn sequence<'a>(entries: impl Iterator<Item = (Digest, &'a [u8])>) ->
 }
 
 pub(super) fn is_of_fleet(entry: &TrustEntry) -> bool {
-    Envelope::parse(&entry.envelope).is_ok_and(|envelope| envelope.purpose() == Purpose::FleetEntry)
+    entry.is_short()
+        || Envelope::parse(&entry.envelope).is_ok_and(|envelope| envelope.purpose() == Purpose::FleetEntry)
 }
 
 /// The fleet's entries of a whole log, and the site's own.

@@ -57,17 +57,67 @@ fn change_roles(fleet: &Fleet, percent: u64) -> Result<()> {
 }
 
 #[test]
+fn owners_compact_the_people_and_an_old_order_a_dark_site_and_a_new_computer_still_verify() {
+    Fleet::test(159, |fleet| {
+        fleet.join("lyon", 1, &[])?;
+        fleet.join("nice", 1, &[])?;
+        fleet.shell(
+            r#"for name in bob eve; do
+                qb key new $name --no-passphrase
+                qb fleet admin add $name --role operator --public-key="$(qb key export-public $name)" -y --wait=60s
+            done
+            qb --site lyon bundle build --driver rehearsal --version 1.0.0 -o built.qbb >id
+            qb cluster create first --bundle built.qbb --all-sites -y --wait=60s
+            qb --key bob cluster create prod --bundle="$(cat id)" --all-sites -y --wait=60s"#,
+        )?;
+        fleet.site("nice")?.stop()?;
+        fleet.shell(
+            r#"qb fleet admin remove bob --confirm bob --no-wait
+            fails 3 'role' qb --key eve fleet admin compact -y
+            fails 0 'cannot follow the fleet' qb fleet admin compact --plan
+            qb fleet admin compact -y --no-wait
+            fails 3 'have not changed' qb fleet admin compact -y"#,
+        )?;
+        fleet.site("nice")?.start()?;
+        fleet.join("metz", 1, &[])?;
+        fleet.shell("fails 0 'confirmed by 3 sites' qb --key eve heal pause --all-sites -y --wait=120s")?;
+        for site in ["lyon", "nice", "metz"] {
+            fleet.shell(&format!(
+                r#"export QB_SITE={site}
+                qb admin list -o name >admins; grep -x fleet-eve admins; test -z "$(grep fleet-bob admins)"
+                qb audit verify"#
+            ))?;
+        }
+        // A computer without a copy, and then the executor, verify Bob's order under the shortened log.
+        fleet.shell("rm -f known/lyon.verified; qb --site lyon cluster attach prod -n 1 -y")?;
+        crate::cluster_is(fleet.site("lyon")?, "prod", "ready")
+    });
+}
+
+#[test]
 fn a_fleet_without_room_for_people_is_announced_and_its_site_joins_a_new_one() {
     Fleet::test(158, |fleet| {
-        fleet.join("lyon", 1, &[])?;
+        fleet.join("lyon", 3, &[])?;
         fleet.shell(
             r#"qb key new bob --no-passphrase
             qb fleet admin add bob --role operator --public-key="$(qb key export-public bob)" -y"#,
         )?;
         change_roles(fleet, 40)?;
-        fleet.shell("fails 0 'room for changes of people' qb fleet status")?;
-        let refusal = change_roles(fleet, 101).err().map(|error| format!("{error:#}")).unwrap_or_default();
-        ensure!(refusal.contains("changes to the fleet's people"), "{refusal}");
+        fleet.shell("fails 0 'an owner runs: qb fleet admin compact' qb fleet status")?;
+        // These roles are as long in their short form, so two rounds use up all room.
+        for _ in 0..2 {
+            let refusal =
+                change_roles(fleet, 101).err().map(|error| format!("{error:#}")).unwrap_or_default();
+            ensure!(refusal.contains("changes to the fleet's people"), "{refusal}");
+            fleet.shell("qb fleet admin compact -y --wait=120s")?;
+        }
+        fleet.shell("fails 0 'must join a new fleet' qb fleet status")?;
+        // From a recovery on, the proof of the site's reports has its trust log.
+        fleet.soon("qb --site lyon site status | grep '3 of 3 voters answer'")?;
+        for node in ["node-2", "node-3"] {
+            fleet.site("lyon")?.agent(node)?.kill();
+        }
+        fleet.soon("qb --site lyon site recover --force --confirm lyon")?;
         fleet.shell(
             r#"qb fleet admin remove bob --confirm bob --wait=120s
             qb fleet leave lyon --confirm lyon -y

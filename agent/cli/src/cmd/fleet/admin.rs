@@ -112,6 +112,16 @@ pub enum AdminCommand {
         #[arg(long)]
         compromised: bool,
     },
+    /// Make room for more changes of people: sites shorten the old ones, and nobody's rights change
+    #[command(after_help = "Examples:
+  qb fleet admin compact
+  qb fleet admin compact --plan
+  qb fleet admin compact --yes --wait=5m")]
+    Compact {
+        /// Also if sites have agents older than 0.4; they get nothing from the fleet until they are upgraded
+        #[arg(long)]
+        force: bool,
+    },
 }
 
 /// The class and lifetime of a new key.
@@ -143,6 +153,7 @@ pub(super) async fn run(fleet: &mut FleetSession<'_>, verb: AdminCommand) -> Res
     let mut confirm = Confirm::YesNo;
     let change = match verb {
         AdminCommand::List => return list(fleet),
+        AdminCommand::Compact { force } => return super::compact::run(fleet, force).await,
         AdminCommand::Add { admin, person, role, public_key, terms } => {
             let name = person.unwrap_or_else(|| admin.to_string());
             Change::Add { admin, name, roles: vec![binding(role)], keys: vec![new_key(public_key, terms)?] }

@@ -78,9 +78,7 @@ pub(super) async fn run(ctx: &Ctx, args: &JoinArgs) -> Result<(), CliError> {
     );
     clauses.push(format!("trust relay {relay} and register there for {org}"));
     ctx.out.hint("This needs feature level 3: afterwards no node can return to 0.2, and all administrators need qb 0.3.");
-    if fleet.log.people().began_trusting() {
-        ctx.out.print_err("This fleet was made in a browser, so its sites rise to feature level 4: their agents and administrators need release 0.4.");
-    }
+    super::compact::warn_of_level(ctx, fleet.log.people());
     if !batch.confirm(&clauses.join("; "))? {
         return Ok(());
     }
@@ -192,6 +190,12 @@ async fn join(
         )));
     }
     if old.is_none() || has_diverged {
+        let keeps_people = old
+            .and_then(|old| old.people.as_ref())
+            .is_some_and(|people| people.head() == log.people().head());
+        if !keeps_people {
+            super::compact::check_room(&verified.trust, log.people(), &session.site.name)?;
+        }
         return sign(session, log.join(listed.labels.clone(), limits))
             .await
             .map(|()| listed)

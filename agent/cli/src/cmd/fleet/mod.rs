@@ -21,6 +21,7 @@ pub(super) mod admin;
 mod approve;
 mod audit;
 pub(super) mod channel;
+mod compact;
 mod destructive;
 mod follow;
 mod join;

@@ -7,7 +7,7 @@ pub(super) use qb_client::fleet::ORDER_LIFE_MS;
 pub(in crate::cmd) use qb_client::fleet::select::{is_fresh, is_open, labels, member_report, site_list};
 use qb_model::action::Action;
 use qb_model::care::SITE_WINDOW;
-use qb_model::fleet::entry::Body;
+use qb_model::fleet::entry::{Body, Change};
 use qb_model::fleet::log::FleetLog;
 use qb_model::fleet::parts::Parts;
 use qb_model::fleet::step::Step;
@@ -16,6 +16,7 @@ use qb_model::{Digest, Millis, SiteId};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
+use super::compact::FIRST_RELEASE;
 use super::waves;
 use crate::args::PlanMode;
 use crate::change::confirm::Confirm;
@@ -92,6 +93,11 @@ pub(super) fn details(log: &FleetLog, body: &Body, parts: Option<&Parts>, is_ful
             lines.extend(
                 log.get(*order).map(|signed| format!("order {order}: {}", signed.entry().body.sentence())),
             );
+        }
+        Body::People(Change::Compact {}) => {
+            lines.push(format!(
+                "from then on, qb and agents older than {FIRST_RELEASE} cannot follow the fleet"
+            ));
         }
         _ => {}
     }

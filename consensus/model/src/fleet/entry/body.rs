@@ -133,7 +133,7 @@ pub struct ListedSite {
     pub labels: Vec<Label>,
 }
 
-/// A change of a fleet's people.
+/// A change of a fleet's people. Sites store the position of a variant, so new ones go to the end.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Change {
@@ -194,6 +194,9 @@ pub enum Change {
         /// Whether the passkeys of the owners of all sites may sign entries.
         trusted: bool,
     },
+    /// Has sites drop the signatures of the earlier changes of everybody but the owners of all sites. Its signers vouch for those
+    /// changes instead. Sites need feature level 4 for it.
+    Compact {},
 }
 
 /// The bodies that list these sites, each small enough for one entry.
@@ -310,7 +313,7 @@ impl Change {
                 validate::number("owners_needed", (*owners_needed).into(), 1..=OWNERS_NEEDED.into())
             }
             Self::Recovery { recovery } => recovery.iter().try_for_each(validate::recovery),
-            Self::Remove { .. } | Self::KeyRevoke { .. } | Self::Portal { .. } => Ok(()),
+            Self::Remove { .. } | Self::KeyRevoke { .. } | Self::Portal { .. } | Self::Compact {} => Ok(()),
         }
     }
 
@@ -346,6 +349,7 @@ impl Change {
                 "lock the fleet: passkeys sign no entries, and recovery keys that the portal may know end"
                     .to_owned()
             }
+            Self::Compact {} => "compact the fleet's changes of people; nobody's rights change".to_owned(),
             Self::Recovery { recovery: None } => "remove the fleet's recovery keys".to_owned(),
             Self::Recovery { recovery: Some(new) } => {
                 let keys = Vec::from_iter(new.keys.iter().map(|key| fingerprint(&key.0))).join(", ");

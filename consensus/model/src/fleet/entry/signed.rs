@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::{Body, Entry, FleetError};
+use super::{Body, Change, Entry, FleetError};
 use crate::basics::ids::{Digest, PublicKey};
 use crate::basics::json;
 use crate::basics::limits::{FLEET_PROPOSAL_ENTRIES, LIFETIME_MANY_MS};
@@ -13,6 +13,9 @@ use crate::signing::dsse::{Purpose, digest_of};
 use crate::signing::envelope::{Envelope, EnvelopeSignature};
 use crate::signing::key::{KeyId, KeyKind, verify_kind};
 
+/// About the bytes that one signature adds to an envelope.
+const SIGNATURE_LINE_BYTES: usize = 192;
+
 /// A well-formed entry. Parsing says nothing about its signatures.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SignedEntry {
@@ -21,6 +24,8 @@ pub struct SignedEntry {
     digest: Digest,
     /// Where it was first proposed: its own place, unless it is [`Body::Approved`].
     proposed: FleetHead,
+    /// The last people entry that it named then.
+    proposed_after: Digest,
     /// The payload inside [`Body::Approved`].
     approved: Option<Vec<u8>>,
 }
@@ -44,7 +49,17 @@ impl SignedEntry {
 
     /// Reads an entry that [`Self::parse`] has accepted before, without checking its form and its keys again.
     pub(crate) fn skim(bytes: &[u8]) -> Result<Self, FleetError> {
-        let envelope = Envelope::skim(bytes).ok_or_else(|| FleetError::malformed("it is not an envelope"))?;
+        Self::skim_envelope(
+            Envelope::skim(bytes).ok_or_else(|| FleetError::malformed("it is not an envelope"))?,
+        )
+    }
+
+    /// The same for the payload of an entry. The result has no signatures.
+    pub(crate) fn skim_unsigned(payload: Vec<u8>) -> Result<Self, FleetError> {
+        Self::skim_envelope(Envelope::sign(Purpose::FleetEntry, payload, &[]))
+    }
+
+    fn skim_envelope(envelope: Envelope) -> Result<Self, FleetError> {
         Self::read(envelope, |payload| json::from_slice(payload).map_err(FleetError::malformed))
     }
 
@@ -55,7 +70,14 @@ impl SignedEntry {
         let (entry, digest) = (parse(envelope.payload())?, envelope.digest());
         let Body::Approved { payload } = &entry.body else {
             let proposed = FleetHead { seq: entry.seq, digest };
-            return Ok(Self { entry, envelope, digest, proposed, approved: None });
+            return Ok(Self {
+                proposed_after: entry.people,
+                entry,
+                envelope,
+                digest,
+                proposed,
+                approved: None,
+            });
         };
         let payload = STANDARD.decode(payload).map_err(FleetError::malformed)?;
         let inner = parse(&payload)?;
@@ -74,7 +96,7 @@ impl SignedEntry {
         let proposed =
             FleetHead { seq: inner.seq, digest: digest_of(Purpose::FleetEntry.media_type(), &payload) };
         let entry = Entry { by: inner.by, body: inner.body, ..entry };
-        Ok(Self { entry, envelope, digest, proposed, approved: Some(payload) })
+        Ok(Self { entry, envelope, digest, proposed, proposed_after: inner.people, approved: Some(payload) })
     }
 
     /// What it says. For [`Body::Approved`], author and body are those of the entry inside.
@@ -90,6 +112,16 @@ impl SignedEntry {
     /// Whether it creates a fleet that begins with a trusted portal.
     pub(crate) fn founds_trusting_fleet(&self) -> bool {
         matches!(&self.entry.body, Body::Found(founding) if founding.trusts_portal())
+    }
+
+    /// Whether it compacts the changes of people.
+    pub(crate) fn is_compaction(&self) -> bool {
+        matches!(self.entry.body, Body::People(Change::Compact {}))
+    }
+
+    /// About the bytes of its envelope with so many signatures. Its own do not count, since whoever carries it can change them.
+    pub(crate) fn stored_bytes(&self, signatures: u8) -> usize {
+        self.envelope.payload().len().div_ceil(3) * 4 + SIGNATURE_LINE_BYTES * usize::from(signatures)
     }
 
     /// Its digest, which does not cover the signatures.
@@ -112,9 +144,19 @@ impl SignedEntry {
         self.proposed.seq
     }
 
+    /// The last people entry when it was first signed.
+    pub(crate) fn proposed_after(&self) -> Digest {
+        self.proposed_after
+    }
+
     /// Whether it was appended inside [`Body::Approved`].
     pub(crate) fn is_approval(&self) -> bool {
         self.approved.is_some()
+    }
+
+    /// The payload inside [`Body::Approved`].
+    pub(crate) fn approved_payload(&self) -> Option<&[u8]> {
+        self.approved.as_deref()
     }
 
     /// Its envelope.

@@ -40,7 +40,12 @@ impl FleetLog {
         for entry in entries {
             let (signed, mut chain) = (SignedEntry::skim(entry.as_ref())?, log.chain.clone());
             chain.retrace(&log.people, &signed);
-            log.apply(chain, signed)?;
+            if signed.entry().body.is_people() {
+                let compaction = log.compaction_by(&signed)?;
+                log.people.apply(&signed)?;
+                compaction.iter().for_each(|compaction| log.people.count_compaction(compaction));
+            }
+            log.store(chain, signed);
         }
         Ok(log)
     }

@@ -8,6 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+use super::people::short::{self, ShortEntry};
 use super::state::Members;
 use crate::basics::ids::{Digest, Millis, Name};
 use crate::basics::json;
@@ -57,7 +58,12 @@ impl TrustEntry {
 
     /// Whether it stands for dropped entries.
     pub fn is_placeholder(&self) -> bool {
-        self.dropped_rotations().is_some() || self.is_dropped_change()
+        self.dropped_rotations().is_some() || self.is_dropped_change() || self.is_short()
+    }
+
+    /// Whether it is the short form of a fleet's change of people, which is a kind of placeholder.
+    pub fn is_short(&self) -> bool {
+        self.envelope.starts_with(short::PREFIX.as_bytes())
     }
 
     /// For how many entries of the site's history it stands.
@@ -79,6 +85,9 @@ impl TrustEntry {
     pub(crate) fn placeholder_digest(text: &str) -> Option<Digest> {
         if text.starts_with(ROTATIONS) {
             return Some(Digest([0; 32]));
+        }
+        if let Some(short) = ShortEntry::parse(text.as_bytes()) {
+            return Some(short.digest);
         }
         text.strip_prefix(CHANGE)?.split(' ').next()?.parse().ok()
     }

@@ -3,6 +3,7 @@
 use sha2::{Digest as _, Sha256};
 
 use super::entry::reaches;
+use super::shortening::next_compaction;
 use super::{TrustEntry, TrustError, TrustFault, TrustState, retrace};
 use crate::basics::ids::{Digest, Millis};
 use crate::judgement::chain::AuditRecord;
@@ -64,16 +65,22 @@ impl TrustState {
             return &[];
         }
         let from = self.log.iter().position(|entry| entry.parent == *head).unwrap_or_default();
-        let has_dropped = (from..self.log.len()).any(|at| self.is_rotation(at))
+        let has_dropped = (from..self.log.len()).any(|at| self.is_rotation(at) || self.log[at].is_short())
             || compacted_at(&self.log).is_some_and(|at| at >= from);
         &self.log[if has_dropped { 0 } else { from }..]
     }
 
     /// The shortest beginning of the log that has at least `length` entries and can be replayed by itself.
     pub(crate) fn beginning(&self, length: usize) -> &[TrustEntry] {
-        let has_dropped = self.log.iter().take(length).any(TrustEntry::is_dropped_change);
-        let needed = compacted_at(&self.log).filter(|_| has_dropped).map_or(0, |at| at + 1);
-        self.log.get(..length.max(needed)).unwrap_or(&self.log)
+        let start = self.log.get(..length).unwrap_or(&self.log);
+        let of_site = compacted_at(&self.log).filter(|_| start.iter().any(TrustEntry::is_dropped_change));
+        let of_fleet =
+            start.iter().rposition(TrustEntry::is_short).and_then(|at| next_compaction(&self.log, at));
+        match of_site.max(of_fleet) {
+            // The entries up to that compaction may need another.
+            Some(needed) if needed >= start.len() => self.beginning(needed + 1),
+            _ => start,
+        }
     }
 
     /// The trust under which the audit record with this index was judged. If entries were dropped, it knows only the signers

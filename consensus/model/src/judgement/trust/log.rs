@@ -2,6 +2,8 @@
 
 use super::change::Accepted;
 use super::history::compacted_at;
+use super::people::short::ShortEntry;
+use super::shortening::unvouched;
 use crate::fleet::entry::{FleetError, SignedEntry};
 use crate::judgement::judge::{LoggedError, verify_logged};
 use crate::judgement::trust::{RecoverError, Recovered, TrustEntry, TrustState};
@@ -114,7 +116,7 @@ fn walk(
     let change =
         entries.iter().rposition(TrustEntry::is_dropped_change).filter(|_| compacted_at(entries).is_none());
     let last = entries.len().checked_sub(1).filter(|last| entries[*last].is_placeholder());
-    match change.or(last) {
+    match change.or_else(|| unvouched(entries)).or(last) {
         Some(at) => Err(TrustError { at, index: entries[at].index, why: TrustFault::Dropped }),
         None => Ok(trust),
     }
@@ -124,7 +126,7 @@ fn walk(
 /// placeholders: until the compaction that follows them, the trust lacks the list of revoked keys.
 ///
 /// # Errors
-/// The entry does not follow. The trust is unchanged.
+/// The entry does not follow. The trust is unchanged, unless the entry is short.
 pub fn retrace(trust: &mut TrustState, entry: &TrustEntry) -> Result<(), TrustFault> {
     if entry.is_placeholder() {
         return skip(trust, entry);
@@ -153,10 +155,11 @@ fn skip(trust: &mut TrustState, entry: &TrustEntry) -> Result<(), TrustFault> {
         return Err(TrustFault::Order);
     }
     let text = std::str::from_utf8(&entry.envelope).ok();
-    if text.and_then(TrustEntry::placeholder_digest) != Some(entry.digest) {
+    if let Some(short) = ShortEntry::parse(&entry.envelope).filter(|short| short.digest == entry.digest) {
+        trust.apply_short(&short)?;
+    } else if text.and_then(TrustEntry::placeholder_digest) != Some(entry.digest) {
         return Err(TrustFault::Digest);
-    }
-    if entry.is_dropped_change() {
+    } else if entry.is_dropped_change() {
         trust.members.settle_recovery(entry.log_time);
         entry.end_rights(&mut trust.members);
     } else {

@@ -3,7 +3,7 @@
 //! The fleet's people are among the site's admins under [`site_name`]. They are taken out before each change of trust
 //! and derived again after it, so that the site's own orders see and change only its own admins.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
@@ -52,6 +52,33 @@ impl Membership {
     /// A person's role at this site.
     pub fn role_of(&self, person: &Name) -> Option<Role> {
         Some(self.active()?.role_at(person, &self.labels)?.min(self.limits.role))
+    }
+
+    /// Checks that the next people entry fits the head named at joining.
+    pub(super) fn check_place(&self, signed: &SignedEntry) -> Result<(), FleetError> {
+        // Up to that head, the entries must lead to the people named there, and no further.
+        let has_arrived = self.people.iter().any(|people| people.contains(&self.joined_people));
+        // Otherwise a fork could carry the named entry as a proposal, and its people would count.
+        let is_carried = signed.proposal() == self.joined_people && signed.digest() != self.joined_people;
+        if (signed.entry().seq > self.joined.seq) != has_arrived || is_carried {
+            return Err(FleetError::Conflict { head: self.joined.seq });
+        }
+        Ok(())
+    }
+
+    /// A person as an admin of a site with these members; none without a role here.
+    fn admin_of(&mut self, person: &Name, members: &Members) -> Option<Admin> {
+        let mut admin = Admin { role: self.role_of(person)?, ..self.active()?.admins().get(person)?.clone() };
+        self.keys.extend(admin.keys.keys().map(|key| (*key, site_name(person))));
+        admin.keys.retain(|key, _| members.key_use(key).is_none() && members.is_open_to_fleet(key));
+        Some(admin)
+    }
+
+    /// Brings one person up to date among the site's admins.
+    pub(super) fn derive_admin(&mut self, person: &Name, members: &mut Members) {
+        members.admins.remove(&site_name(person));
+        let admin = self.admin_of(person, members);
+        members.admins.extend(admin.map(|admin| (site_name(person), admin)));
     }
 
     fn relabel(&mut self, set: &[Label], remove: &[String]) -> Result<(), Reason> {
@@ -123,27 +150,31 @@ impl TrustState {
         index: u64,
         log_time: Millis,
     ) -> Result<Vec<(Name, Vec<PublicKey>)>, FleetError> {
-        let mut fleet = self.fleet.clone().ok_or(FleetError::OtherFleet)?;
-        let people = match &fleet.people {
+        let compaction = self.compaction_by(signed)?;
+        let fleet = self.fleet.as_deref_mut().ok_or(FleetError::OtherFleet)?;
+        let mut people = match &fleet.people {
             Some(before) => before.changed_by(signed)?,
             None if signed.digest() == fleet.fleet => People::found(signed)?,
             None => return Err(FleetError::OtherFleet),
         };
-        // Up to the head named at joining, the entries must lead to the people named there, and no further.
-        if (signed.entry().seq > fleet.joined.seq)
-            != fleet.people.iter().any(|p| p.contains(&fleet.joined_people))
-        {
-            return Err(FleetError::Conflict { head: fleet.joined.seq });
-        }
-        // Otherwise a fork could carry the named entry as a proposal, and its people would count.
-        if signed.proposal() == fleet.joined_people && signed.digest() != fleet.joined_people {
-            return Err(FleetError::Conflict { head: fleet.joined.seq });
-        }
+        fleet.check_place(signed)?;
+        compaction.iter().for_each(|compaction| people.count_compaction(compaction));
         let envelope = envelope(&people);
-        let earlier: BTreeSet<PublicKey> =
-            fleet.people.iter().flat_map(People::compromised_keys).copied().collect();
+        let is_new = |key: &&PublicKey| !fleet.people.iter().any(|before| before.is_compromised(key));
+        let compromised = Vec::from_iter(people.compromised_keys().filter(is_new).copied());
+        fleet.people = Some(people);
+        let stolen = self.follow_people(&compromised);
+        compaction.into_iter().for_each(|compaction| self.shorten(compaction));
+        self.push(signed.digest(), index, log_time, envelope);
+        Ok(stolen)
+    }
+
+    /// Derives the admins again after the fleet's people have changed, and bans the keys that the change has revoked as
+    /// compromised. Returns those of them that had a role here, by admin.
+    pub(super) fn follow_people(&mut self, compromised: &[PublicKey]) -> Vec<(Name, Vec<PublicKey>)> {
         let (mut members, mut stolen) = (self.own_members(), Vec::new());
-        for key in people.compromised_keys().filter(|key| !earlier.contains(*key)) {
+        let Some(fleet) = self.fleet.take() else { return stolen };
+        for key in compromised {
             let Some(admin) = fleet.keys.get(key).filter(|_| members.is_open_to_fleet(key)) else { continue };
             stolen.push((admin.clone(), vec![*key]));
             // A fleet can list any public key. That must not let it revoke those of the site's own admins.
@@ -152,10 +183,8 @@ impl TrustState {
                 members.retire(*key, KeyUse::Admin, RevokeReason::Compromised);
             }
         }
-        fleet.people = Some(people);
         self.set_members(members, Some(fleet));
-        self.push(signed.digest(), index, log_time, envelope);
-        Ok(stolen)
+        stolen
     }
 
     /// A copy of the members without the fleet's people.
@@ -169,15 +198,10 @@ impl TrustState {
     pub(super) fn set_members(&mut self, mut members: Members, mut fleet: Option<Box<Membership>>) {
         members.follow_or_leave(&mut fleet);
         if let Some(fleet) = &mut fleet {
-            let mut admins: Vec<(Name, Admin)> = (fleet.active().into_iter().flat_map(People::admins))
-                .filter_map(|(id, person)| {
-                    Some((site_name(id), Admin { role: fleet.role_of(id)?, ..person.clone() }))
-                })
-                .collect();
-            for (name, admin) in &mut admins {
-                fleet.keys.extend(admin.keys.keys().map(|key| (*key, name.clone())));
-                admin.keys.retain(|key, _| members.key_use(key).is_none() && members.is_open_to_fleet(key));
-            }
+            let people =
+                Vec::from_iter(fleet.active().into_iter().flat_map(|it| it.admins().keys().cloned()));
+            let admin = |person: &Name| Some((site_name(person), fleet.admin_of(person, &members)?));
+            let admins = Vec::from_iter(people.iter().filter_map(admin));
             members.admins.extend(admins);
         }
         (self.members, self.fleet) = (members, fleet);

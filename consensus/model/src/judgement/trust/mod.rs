@@ -17,6 +17,7 @@
 //! | `room.rs` | how much the log holds |
 //! | `rotation.rs` | new keys of the provider, and how old ones are dropped |
 //! | `compaction.rs` | how owners drop old changes |
+//! | `shortening.rs` | how a fleet's owners have its old changes of people shortened |
 //! | `history.rs` | the trust of earlier times, and whether one log continues another |
 //! | `former_publishers.rs` | the publishers that are no longer trusted |
 //! | `apart.rs` | a state without its log or its fleet's people |
@@ -39,6 +40,7 @@ mod recovery;
 pub mod revocation;
 mod room;
 mod rotation;
+mod shortening;
 mod sso;
 mod state;
 
@@ -53,6 +55,7 @@ pub use log::{
     TrustError, TrustFault, may_turn_time, replay_log, replay_log_after, retrace, retrace_log, step,
 };
 pub use membership::Membership;
+pub(crate) use people::short::{Compaction, Held};
 pub use people::{Chain, People};
 pub use recovery::{RecoverError, Recovered};
 pub use sso::Sso;

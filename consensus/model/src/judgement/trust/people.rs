@@ -2,29 +2,30 @@
 
 mod chain;
 mod portal;
+pub(crate) mod short;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 pub use chain::Chain;
+use short::Compaction;
 
 use super::state::Members;
 use super::{Admin, NextRecovery, Signatory};
 use crate::basics::ids::{Digest, Millis, Name, PublicKey};
-use crate::basics::limits::{FLEET_PEOPLE_BYTES, OWN_ENTRY_BYTES, TRUST_ENTRY_BYTES};
+use crate::basics::limits::{
+    FLEET_PEOPLE_BYTES, FLEET_PEOPLE_TOTAL_BYTES, OWN_ENTRY_BYTES, TRUST_ENTRY_BYTES,
+};
 use crate::basics::shared::CopyOnWrite;
 use crate::fleet::entry::{Binding, Body, Change, FleetError, SignedEntry};
 use crate::fleet::selector::Selector;
 use crate::orders::action::{FleetHead, Label, Policy, Recovery, RevokeReason, Role};
 use crate::orders::charter::Founder;
-use crate::orders::outcome::Reason;
+use crate::orders::outcome::{FULL_FLEET_PEOPLE, Reason};
 use crate::orders::validate::ensure;
 use crate::signing::envelope::Envelope;
 use crate::signing::key::KeyKind;
-
-/// About the bytes that one signature adds to an envelope.
-const SIGNATURE_LINE_BYTES: usize = 192;
 
 /// Who may do what in a fleet. Copies share the large parts until they change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,12 +41,15 @@ pub struct People {
     applied: CopyOnWrite<BTreeSet<Digest>>,
     /// The sequence number of the last recovery. What was proposed before it is void.
     recovered: u64,
-    /// An estimate of what the entries take in a site's trust log.
+    /// An estimate of what the entries since the last compaction take in a site's trust log.
     bytes: u64,
     /// The recovery keys that were chosen while the portal was trusted, so that a page may know them. A fleet that began
     /// with a trusted portal has at least one, and any other has none. From feature level 4 on.
     #[serde(default)]
     exposed: BTreeSet<PublicKey>,
+    /// The same as `bytes` for the entries before that compaction; 0 without one. From feature level 4 on.
+    #[serde(default)]
+    compacted: u64,
 }
 
 impl People {
@@ -70,6 +74,7 @@ impl People {
             recovered: 0,
             bytes: 0,
             exposed: BTreeSet::new(),
+            compacted: 0,
         };
         people.applied.insert(first.digest());
         if founding.trusts_portal() {
@@ -86,7 +91,8 @@ impl People {
         Ok(people)
     }
 
-    /// The people after the next people entry. The entries between the two are not needed.
+    /// The people after the next people entry. The entries between the two are not needed. A compaction frees no room
+    /// here, since only the whole log tells how much.
     ///
     /// # Errors
     /// It does not follow, its signers may not make this change, or the change breaks a rule.
@@ -97,53 +103,71 @@ impl People {
 
     /// Like [`Self::after`], whoever has signed.
     pub(crate) fn changed_by(&self, signed: &SignedEntry) -> Result<Self, FleetError> {
+        let mut next = self.clone();
+        next.apply(signed).map(|()| next)
+    }
+
+    /// Like [`Self::changed_by`], without a copy. After an error the people may be half changed.
+    pub(crate) fn apply(&mut self, signed: &SignedEntry) -> Result<(), FleetError> {
         let entry = signed.entry();
-        // Any viewer can sign such an entry, and a date in the future would expire the keys of others.
-        let is_alone = matches!(&entry.body, Body::People(change) if is_own(change, &entry.by));
-        let time = if is_alone { self.time } else { self.time.max(entry.issued_ms) };
-        let mut next = Self { head: signed.head(), time, ..self.clone() };
-        next.members.settle_recovery(next.time);
-        next.applied.extend([signed.digest(), signed.proposal()]);
+        self.head = signed.head();
+        // Any viewer can sign an entry about their own keys, and a date in the future would expire the keys of others.
+        if !entry.is_own() {
+            self.time = self.time.max(entry.issued_ms);
+        }
+        self.members.settle_recovery(self.time);
+        self.applied.extend([signed.digest(), signed.proposal()]);
         match &entry.body {
             Body::People(change) => {
-                next.take_room(signed, change)?;
-                next.change(change)?;
-                next.members.keeps_an_owner()?;
+                self.take_room(signed, change)?;
+                self.change(change)?;
+                self.members.keeps_an_owner()?;
             }
             Body::Recover { owners, recovery } => {
                 check_size(signed, TRUST_ENTRY_BYTES)?;
                 // The owners' keys may have been stolen through the portal.
-                next.members.trusts_portal = false;
-                next.replace_owners(owners, recovery.as_ref())?;
-                next.recovered = entry.seq;
+                self.members.trusts_portal = false;
+                self.replace_owners(owners, recovery.as_ref())?;
+                self.recovered = entry.seq;
             }
             _ => return Err(FleetError::malformed("it does not change the fleet's people")),
         }
-        next.end_exposed_recovery();
-        Ok(next)
+        self.end_exposed_recovery();
+        Ok(())
     }
 
-    /// Removals and locks always have room. People who add their own keys may use half of it.
+    /// Frees the room that a compaction makes, after its entry was applied.
+    pub(crate) fn count_compaction(&mut self, compaction: &Compaction) {
+        (self.compacted, self.bytes) = (self.compacted.saturating_add(compaction.bytes), 0);
+        self.members.own_keys.clear();
+    }
+
+    /// Bytes that the entries since the last compaction may take.
+    fn room(&self) -> u64 {
+        FLEET_PEOPLE_BYTES.min(FLEET_PEOPLE_TOTAL_BYTES.saturating_sub(self.compacted))
+    }
+
+    /// Removals, locks and compactions always have room. People who add their own keys may use half of it.
     fn take_room(&mut self, signed: &SignedEntry, change: &Change) -> Result<(), FleetError> {
-        let by = &signed.entry().by;
-        let is_own = is_own(change, by);
-        let size = check_size(signed, if is_own { OWN_ENTRY_BYTES } else { TRUST_ENTRY_BYTES })?;
-        self.bytes += (size + SIGNATURE_LINE_BYTES * usize::from(self.owners_needed())) as u64;
+        let (by, is_own) = (&signed.entry().by, signed.entry().is_own());
+        check_size(signed, if is_own { OWN_ENTRY_BYTES } else { TRUST_ENTRY_BYTES })?;
+        self.bytes += signed.stored_bytes(self.owners_needed()) as u64;
         if matches!(
             change,
             Change::Remove { .. }
                 | Change::KeyRevoke { .. }
                 | Change::Recovery { .. }
                 | Change::Portal { trusted: false }
+                | Change::Compact {}
         ) {
             return Ok(());
         }
         if is_own && self.admins().get(by).is_some_and(|admin| admin.role < Role::Owner) {
             self.members.count_own_key(by)?;
         }
-        let max = if is_own { FLEET_PEOPLE_BYTES / 2 } else { FLEET_PEOPLE_BYTES };
+        let max = if is_own { self.room() / 2 } else { self.room() };
         if self.bytes > max {
-            return Err(Reason::Cap { what: "bytes of changes to the fleet's people".into(), max }.into());
+            return Err(Reason::Cap { what: FULL_FLEET_PEOPLE.into(), max }.into());
         }
         Ok(())
     }
@@ -176,6 +200,7 @@ impl People {
                 self.members.recovery_set(recovery.as_ref(), self.time, &|_| None)
             }
             Change::Portal { trusted } => self.portal_set(*trusted),
+            Change::Compact {} => Ok(()),
         }
     }
 
@@ -209,10 +234,25 @@ impl People {
         self.head
     }
 
-    /// How much of the room for changes of people is used, in percent. From 50 on, only owners can add keys; from 100 on,
-    /// people and keys can only be removed.
+    /// How much of the room for changes of people is used since the last compaction, in percent. From 50 on, only owners can
+    /// add keys; from 100 on, people and keys can only be removed.
     pub fn room_used(&self) -> u64 {
-        self.bytes.saturating_mul(100) / FLEET_PEOPLE_BYTES
+        self.bytes.saturating_mul(100).checked_div(self.room()).unwrap_or(100)
+    }
+
+    /// How much of all room that the fleet will ever have is taken by compacted changes, in percent. Nothing frees it.
+    pub fn room_compacted(&self) -> u64 {
+        self.compacted.saturating_mul(100) / FLEET_PEOPLE_TOTAL_BYTES
+    }
+
+    /// About the bytes that all changes of people take in the trust log of a site.
+    pub fn bytes_at_sites(&self) -> u64 {
+        self.compacted.saturating_add(self.bytes)
+    }
+
+    /// Whether owners have ever compacted the changes of people.
+    pub fn is_compacted(&self) -> bool {
+        self.compacted > 0
     }
 
     /// Whether the people entry with this digest was applied.
@@ -265,6 +305,10 @@ impl People {
         former.filter(|(_, former)| former.reason == RevokeReason::Compromised).map(|(key, _)| key)
     }
 
+    pub(super) fn is_compromised(&self, key: &PublicKey) -> bool {
+        self.members.former.get(key).is_some_and(|former| former.reason == RevokeReason::Compromised)
+    }
+
     /// The envelope of the next entry with only the signatures that are valid, so that padding is not stored.
     pub fn without_padding(&self, signed: &SignedEntry) -> Envelope {
         let lines = self.valid_signatures(signed).into_iter().map(|one| one.line);
@@ -272,18 +316,12 @@ impl People {
     }
 }
 
-/// Whether people change their own keys, which they may do alone.
-fn is_own(change: &Change, by: &Name) -> bool {
-    matches!(change, Change::KeyAdd { admin, .. } | Change::KeyRevoke { admin, .. } if admin == by)
-}
-
 fn role_everywhere(roles: &[Binding]) -> Role {
     roles.iter().filter(|one| one.sites.is_all()).map(|one| one.role).max().unwrap_or(Role::Viewer)
 }
 
-/// The size of the payload in base64. Signatures are left out, since whoever carries an entry can change them.
-fn check_size(signed: &SignedEntry, max: usize) -> Result<usize, FleetError> {
-    let size = signed.envelope().payload().len().div_ceil(3) * 4;
-    ensure(size <= max, "a change of people", format_args!("has {size} bytes, allowed are {max}"))?;
-    Ok(size)
+/// Checks the size of the payload in base64.
+fn check_size(signed: &SignedEntry, max: usize) -> Result<(), FleetError> {
+    let size = signed.stored_bytes(0);
+    Ok(ensure(size <= max, "a change of people", format_args!("has {size} bytes, allowed are {max}"))?)
 }

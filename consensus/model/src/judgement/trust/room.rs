@@ -1,6 +1,7 @@
 //! How much a trust log holds. Only new changes are checked, since a replay does not see what was dropped at that time.
 
 use super::change::Accepted;
+use super::people::short::OVERHEAD_BYTES;
 use super::{TrustEntry, TrustState, is_own, required};
 use crate::basics::limits::{ENVELOPE_BYTES, OWN_ENTRY_BYTES, TRUST_BYTES, TRUST_ENTRIES, TRUST_ENTRY_BYTES};
 use crate::orders::action::Action;
@@ -12,9 +13,11 @@ const PLACEHOLDER_BYTES: usize = 128;
 impl TrustState {
     /// The entries and bytes that count against the log's limits.
     pub fn usage(&self) -> (usize, usize) {
-        let placeholders = self.log.iter().filter(|entry| entry.is_placeholder()).count();
+        let placeholders = || self.log.iter().filter(|entry| entry.is_placeholder());
+        let overhead =
+            placeholders().map(|it| if it.is_short() { OVERHEAD_BYTES } else { PLACEHOLDER_BYTES });
         let bytes = usize::try_from(self.log_bytes).unwrap_or(usize::MAX);
-        (self.log.len() - placeholders, bytes.saturating_add(placeholders * PLACEHOLDER_BYTES))
+        (self.log.len() - placeholders().count(), bytes.saturating_add(overhead.sum()))
     }
 
     /// The share of [`Self::usage`] that the provider's keys have.

@@ -12,6 +12,7 @@ use qb_model::fleet::log::{FleetLog, OrderState, Retention};
 use qb_model::fleet::step::{Order, Step};
 use qb_model::fleet::sync::Offer;
 use qb_model::ids::{Digest, SiteId};
+use qb_model::trust::TrustEntry;
 
 use super::{ANN, BOB, DAY, Fleet, addon, label};
 use crate::support::{key, name, new_key};
@@ -44,7 +45,7 @@ fn person(admin: &str, seed: u8, role: Role, sites: &str, class: KeyClass) -> Bo
 
 impl Aging {
     fn new(seed: u64) -> Self {
-        let f = Fleet::new();
+        let f = Fleet::compactable();
         Self { relay: f.log.clone(), reader: f.log.clone(), archive: BTreeMap::new(), f, random: seed }
     }
 
@@ -101,7 +102,8 @@ impl Aging {
             let Some(offer) =
                 Offer::with_archive(&want, &self.relay, &batch.collect(), &self.f.results, &mut |_| None)
             else {
-                return assert_eq!(want.head, self.f.log.head());
+                assert_eq!(want.head, self.f.log.head());
+                return self.f.check_people();
             };
             self.f.deliver(offer);
         }
@@ -148,7 +150,7 @@ impl Aging {
         let (number, other) = (self.below(4), self.below(4));
         let site = SiteId(Digest([number; 32]));
         let head = self.f.log.head().seq;
-        match self.below(20) {
+        match self.below(23) {
             0..=8 => {
                 let application = APPLICATIONS[usize::from(number) % APPLICATIONS.len()];
                 let by = if other == 0 { ANN } else { BOB };
@@ -213,6 +215,20 @@ impl Aging {
                 );
             }
             18 if number == 0 => self.come_back(),
+            // Guests come and go under a few names, and owners compact that.
+            19 | 20 => {
+                let (admin, reason) = (format!("guest-{number}"), RevokeReason::Retired);
+                let change = match self.f.log.people().admins().contains_key(&name(&admin)) {
+                    true => Body::People(Change::Remove { admin: name(&admin), reason }),
+                    false => person(&admin, 80 + number, Role::Operator, "region=south", KeyClass::Cli),
+                };
+                self.append(ANN, change);
+            }
+            21 => {
+                if self.f.refusal(ANN, Change::Compact {}).is_none() {
+                    self.append(ANN, Body::People(Change::Compact {}));
+                }
+            }
             _ => self.f.wait(DAY / 24),
         }
     }
@@ -233,6 +249,7 @@ fn readers_and_a_dark_site_agree_with_the_whole_log_across_every_compaction() {
             "seed {seed}"
         );
         assert!(aging.archive.len() > aging.relay.entries().len() / 2, "seed {seed}");
+        assert!(aging.f.site.state.trust().log().iter().any(TrustEntry::is_short), "seed {seed}");
         let archived = Vec::from_iter(aging.archive.values().cloned());
         let whole = aging.reader.with_history(&archived).unwrap();
         assert_eq!((whole.entries(), whole.orders()), (aging.f.log.entries(), aging.f.log.orders()));

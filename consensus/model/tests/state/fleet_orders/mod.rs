@@ -3,8 +3,10 @@
 mod backlog;
 mod compaction;
 mod completion;
+mod people;
 mod queue;
 mod settings;
+mod short_entries;
 mod steps;
 mod waves;
 

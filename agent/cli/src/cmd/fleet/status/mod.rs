@@ -17,8 +17,6 @@ use crate::error::{CliError, Exit};
 use crate::fleet::FleetSession;
 use crate::out::filter::{RowFilter, hidden_rows};
 
-/// From how many percent of the room for changes of people the status warns.
-const PEOPLE_ROOM_WARNING: u64 = 40;
 /// From how many percent of the relay's quota `fleet_mib` it warns.
 const QUOTA_WARNING: usize = 80;
 
@@ -159,11 +157,8 @@ pub async fn run(ctx: &Ctx, args: StatusArgs) -> Result<Exit, CliError> {
     for (name, _, clause) in qb_model::alerts::expiring_keys(fleet.log.people().admins(), clock.now) {
         out.print_err(&format!("The key of {name} {clause}. To add a new one: qb fleet admin add-key {name} KEY --class automation --expires 90d"));
     }
-    let used = fleet.log.people().room_used();
-    if used >= PEOPLE_ROOM_WARNING {
-        out.print_err(&format!(
-            "The fleet has used {used} % of its room for changes of people. From 50 % on, only another owner can add a person's key. At 100 %, nobody can be added, and the sites must join a new fleet: qb fleet create --help"
-        ));
+    for warning in super::compact::warnings(fleet.log.people()) {
+        out.print_err(&warning);
     }
     // The status has been shown, so a relay that fails now only costs this warning.
     let views: Vec<FleetView> = fleet.client.get(paths::FLEETS).await.unwrap_or_default();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{People, is_own};
+use super::People;
 use crate::basics::ids::{Digest, Name};
 use crate::basics::limits::FLEET_PROPOSAL_ENTRIES;
 use crate::fleet::entry::{Body, Change, Entry, EntrySignature, FleetError, SignedEntry};
@@ -146,6 +146,11 @@ impl People {
             let text = "the fleet's owners were replaced after this entry was signed";
             return Err(FleetError::refused("stale_trust", text, "run the command again"));
         }
+        // Otherwise the last approver alone would choose the entries for which the others vouch.
+        if signed.is_compaction() && signed.proposed_after() != self.head.digest {
+            let text = "the fleet's people have changed since this compaction was signed";
+            return Err(FleetError::refused("stale_trust", text, "sign it again: qb fleet admin compact"));
+        }
         if matches!(entry.body, Body::Recover { .. }) {
             let keys = self.recovery(at).filter(|_| valid.iter().any(|one| one.covers_place));
             let text = "no current recovery key of the fleet has signed";
@@ -205,9 +210,7 @@ impl People {
         let operator =
             Rights { role: Role::Operator, is_scoped: true, is_automated: true, signers: 1, ..owners };
         match &entry.body {
-            Body::People(change) if is_own(change, &entry.by) => {
-                Rights { role: Role::Viewer, signers: 1, ..owners }
-            }
+            Body::People(_) if entry.is_own() => Rights { role: Role::Viewer, signers: 1, ..owners },
             Body::People(Change::Policy { owners_needed }) => {
                 Rights { signers: owners.signers.max(*owners_needed), ..owners }
             }

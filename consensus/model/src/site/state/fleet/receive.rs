@@ -12,7 +12,8 @@ use crate::fleet::rollout::SiteResult;
 use crate::fleet::step::Order;
 use crate::fleet::sync::Offer;
 use crate::judgement::chain::AuditKind;
-use crate::orders::action::PORTAL_LEVEL;
+use crate::judgement::trust::People;
+use crate::orders::action::{COMPACT_LEVEL, PORTAL_LEVEL};
 use crate::orders::outcome::Outcome;
 use crate::orders::statement::SignedBytes;
 use crate::signing::envelope::needs_level_4;
@@ -28,6 +29,19 @@ impl SiteState {
         let fleet = self.trust.fleet().filter(|_| self.feature_level < PORTAL_LEVEL)?;
         let first = SignedEntry::parse(offer.entries.first()?).ok()?;
         (first.digest() == fleet.fleet && first.founds_trusting_fleet()).then_some(PORTAL_LEVEL)
+    }
+
+    /// Whether an offer has a valid compaction of the fleet's people, for which the site must rise to [`COMPACT_LEVEL`].
+    pub fn needs_compact_level(&self, offer: &Offer) -> bool {
+        let is_compaction = |bytes: &Vec<u8>| SignedEntry::parse(bytes).is_ok_and(|it| it.is_compaction());
+        if self.feature_level >= COMPACT_LEVEL || !offer.entries.iter().any(is_compaction) {
+            return false;
+        }
+        // The rise ends the way back to older releases, so a relay must not cause it with an entry that nobody signed.
+        let mut after = self.clone();
+        after.feature_level = COMPACT_LEVEL;
+        after.receive_offer(offer, &mut Vec::new()).is_ok()
+            && after.trust.fleet().and_then(|fleet| fleet.people.as_ref()).is_some_and(People::is_compacted)
     }
 
     /// Stores what is valid and new. It fails if nothing is, so that a relay cannot fill the log.
@@ -76,8 +90,9 @@ impl SiteState {
         let is_level_low = self.feature_level < PORTAL_LEVEL;
         let needs_level = || Err(format!("entry {seq} of the fleet needs feature level {PORTAL_LEVEL}"));
         // Replicas of release 0.3 cannot parse these, and stop here even if the site is past them.
-        let is_choice = matches!(entry.entry().body, Body::People(Change::Portal { .. }));
-        if is_level_low && (is_choice || needs_level_4(envelope)) {
+        let is_new_kind =
+            matches!(entry.entry().body, Body::People(Change::Portal { .. } | Change::Compact {}));
+        if is_level_low && (is_new_kind || needs_level_4(envelope)) {
             return needs_level();
         }
         let Some(people) = membership.active() else {
@@ -123,10 +138,8 @@ impl SiteState {
     }
 
     fn receive_people(&mut self, entry: &SignedEntry, events: &mut Vec<StateEvent>) -> Result<(), String> {
-        let mut trust = self.trust.clone();
         let compromised =
-            trust.apply_fleet(entry, self.chained + 1, self.log_time).map_err(|e| e.to_string())?;
-        self.trust = trust;
+            self.trust.apply_fleet(entry, self.chained + 1, self.log_time).map_err(|e| e.to_string())?;
         for (admin, keys) in &compromised {
             self.hold(admin, keys);
         }
