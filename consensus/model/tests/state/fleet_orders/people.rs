@@ -154,6 +154,12 @@ fn one_of_two_owners_cannot_use_the_others_proposals_to_vouch_for_made_up_entrie
     let log = after(f.made_up(own_key, None), &promotion);
     let log = f.vouched_by(log, OTTO.0, &[OTTO.1, 66]);
     assert!(f.fault(&log).contains("a later owner needs its signatures"), "{}", f.fault(&log));
+
+    // Ann once wanted to add Bob as an owner. His name is taken, so Otto removes him first.
+    let log =
+        after(f.made_up(remove(BOB.0, RevokeReason::Retired), None), &f.proposal(add(BOB, Role::Owner)));
+    let log = f.vouched_by(log, OTTO.0, &[OTTO.1, BOB.1]);
+    assert!(f.fault(&log).contains("a later owner needs its signatures"), "{}", f.fault(&log));
 }
 
 #[test]

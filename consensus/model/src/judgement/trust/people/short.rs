@@ -2,7 +2,7 @@
 //!
 //! A verifier rebuilds the payload, so a short entry cannot say anything else than the entry with its digest. The owners who sign
 //! the next compaction name the last people entry, and so vouch for the missing signatures. Changes of the owners of all sites stay
-//! whole, and so do those of anybody who is promoted before that compaction: they lead from the fleet's first entry to its signers.
+//! whole, and so do those of anybody who became one since the last compaction: they lead from the first entry to its signers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -134,11 +134,11 @@ pub(crate) enum Held<'a> {
 }
 
 impl Held<'_> {
-    /// The person whom it makes an owner of all sites with the keys that they have.
+    /// The person whom it makes an owner of all sites, by a new role or as a new person.
     fn promoted(&self) -> Option<&Name> {
         let Self::Whole(signed) = self else { return None };
         match &signed.entry().body {
-            Body::People(change @ Change::Roles { admin, .. }) if change.makes_owner() => Some(admin),
+            Body::People(change) if change.makes_owner() => change.person(),
             _ => None,
         }
     }
@@ -164,7 +164,7 @@ impl Compaction {
             let text = "the fleet's people have not changed since its last compaction or its creation";
             return Err(FleetError::refused("nothing_to_compact", text, "qb fleet status"));
         }
-        // One approver can append a promotion to any chain, so its person's keys must have their own signatures.
+        // One approver can append a promotion to any chain, so no short entry may give its person a key or free their name.
         let promoted = BTreeSet::from_iter(chain[first..].iter().filter_map(Held::promoted));
         let (mut owners, mut bytes, mut shortened) = (BTreeSet::new(), 0, Vec::new());
         for (at, held) in chain.iter().enumerate() {
