@@ -95,9 +95,7 @@ pub(super) fn details(log: &FleetLog, body: &Body, parts: Option<&Parts>, is_ful
             );
         }
         Body::People(Change::Compact {}) => {
-            lines.push(format!(
-                "from then on, qb and agents older than {FIRST_RELEASE} cannot follow the fleet"
-            ));
+            lines.push(format!("from then on, programs older than {FIRST_RELEASE} cannot follow the fleet"));
         }
         _ => {}
     }
