@@ -255,7 +255,7 @@ impl Work {
         let applied = state.applied().map(|at| at.index);
         let mut view = RaftView::of_follower(&state.membership().membership, applied);
         (view.term, view.leader) = (self.term, self.leader);
-        debug_assert_eq!(view.role, Role::Following);
+        assert_eq!(view.role, Role::Following);
         let view = Arc::new(view);
         self.view.send_if_modified(|old| {
             let new = *old != view;
