@@ -179,6 +179,7 @@ test-long *ARGS:
 [group('test')]
 test-build:
     @.ci/setup zig
+    @[ -f relay/portal/dist/index.html ] || .ci/first-build {{ all }} --bins --tests --examples
     just build
 
 # The second step: makes packages of them
