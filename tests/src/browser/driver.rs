@@ -1,4 +1,6 @@
 //! Starts the driver of the browser that `QB_BROWSER` names: `chromium`, the default, `firefox` or `webkit`.
+//!
+//! Chromium's headless shell is used if it is installed. It has the same engine, and takes a third of the processor time.
 
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::Path;
@@ -72,5 +74,10 @@ fn chromium(dir: &Path) -> Value {
         "--window-size=1440,900",
         &profile,
     ];
-    json!({"browserName": "chrome", "goog:chromeOptions": {"args": args}})
+    match on_path("chromium-headless-shell") {
+        Some(shell) => {
+            json!({"browserName": "chrome-headless-shell", "goog:chromeOptions": {"binary": shell, "args": args}})
+        }
+        None => json!({"browserName": "chrome", "goog:chromeOptions": {"args": args}}),
+    }
 }
