@@ -1,6 +1,7 @@
 //! Every command that the product prints exists: each `qb ...` in a text of the source is read with
 //! the grammar. Placeholders get values of their kind.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::error::ErrorKind;
@@ -220,17 +221,17 @@ fn every_command_in_a_text_of_the_product_exists() {
     for part in ["agent", "consensus", "mesh", "relay"] {
         sources(&root.join(part), &mut files);
     }
-    let (mut seen, mut bad) = (0, Vec::new());
+    // Many texts name the same command, which is parsed only once.
+    let mut found = BTreeMap::new();
     for file in files {
         let name = file.strip_prefix(&root).unwrap().display().to_string();
         for text in literals(&std::fs::read_to_string(&file).unwrap()) {
-            for command in commands(&text) {
-                seen += 1;
-                bad.extend(wrong(&command).map(|why| format!("{name}: {why}")));
-            }
+            found.extend(commands(&text).into_iter().map(|command| (command, name.clone())));
         }
     }
-    assert!(seen > 100, "the texts are found: {seen}");
+    assert!(found.len() > 100, "the texts are found: {}", found.len());
+    let bad =
+        Vec::from_iter(found.iter().filter_map(|(text, name)| Some(format!("{name}: {}", wrong(text)?))));
     assert!(bad.is_empty(), "{} commands do not exist:\n{}", bad.len(), bad.join("\n"));
 }
 
