@@ -24,6 +24,7 @@ use crate::site::views::StoredViews;
 use crate::store::{NewSite, Store};
 use crate::{Config, Relay, Timing, serve};
 
+mod proofs;
 mod snapshots;
 mod views;
 

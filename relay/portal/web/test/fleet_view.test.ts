@@ -79,6 +79,14 @@ test('a fleet with more sites than one request has proofs is verified whole', as
   assert.equal(fleet.proofsServed, 201);
 });
 
+test('proofs that a full answer leaves out are asked for again, until an answer brings none', async () => {
+  for (const [proofsPerAnswer, health] of [[2, 'ok'], [0, 'unverified']] as const) {
+    const fleet = await TestFleet.of(...Array.from({ length: 5 }, (_, n) => `shop-${proofsPerAnswer}-${n}`));
+    fleet.proofsPerAnswer = proofsPerAnswer;
+    assert.deepEqual((await visit(fleet)).sites.map((site) => site.health), Array(5).fill(health));
+  }
+});
+
 test('the page names unconfirmed removals, unfinished orders and versions, and filters them', async () => {
   const fleet = await TestFleet.of('lyon', 'nice');
   await fleet.append({ people: { add: { ...new Person('ann').founder, roles: [{ role: 'viewer', sites: '' }] } } });

@@ -70,6 +70,8 @@ export class TestFleet {
   readonly sites = new Map<string, TestSite>();
   readonly views = new Map<string, FleetSiteView>();
   proofsServed = 0;
+  /** After so many proofs an answer is full. */
+  proofsPerAnswer = Number.POSITIVE_INFINITY;
   id = ZERO;
   head = ZERO;
   people = ZERO;
@@ -119,7 +121,8 @@ export class TestFleet {
     if (path.includes('/reports')) return { v: 1, now_ms: NOW, sites: [...this.views.values()] };
     if (path.includes('/log')) return { v: 1, length: this.entries.length, entries: this.entries.slice(Number(path.split('=')[1])).slice(0, 4) };
     const wanted = new Set(JSON.parse(body).sites);
-    this.proofsServed += wanted.size;
-    return [...this.sites.values()].filter(({ id }) => wanted.has(id)).map(({ id, proof }) => ({ site: id, proof }));
+    const answered = [...this.sites.values()].filter(({ id }) => wanted.has(id)).slice(0, this.proofsPerAnswer);
+    this.proofsServed += answered.length;
+    return answered.map(({ id, proof }) => ({ site: id, proof }));
   }
 }

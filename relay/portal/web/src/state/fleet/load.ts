@@ -205,9 +205,15 @@ export class FleetData {
 
   /** The proofs of those of these sites whose voters are unknown or have changed. */
   private async fetchProofs(ids: string[]): Promise<Map<string, string>> {
-    const sites = ids.filter((id) => this.needsProof(id));
-    const proofs = sites.length > 0 ? await post<FleetProofView[]>(`${this.base}/proofs`, { sites }, BULK_MS) : [];
-    return new Map(proofs.map(({ site, proof }) => [site, proof]));
+    const all = new Map<string, string>();
+    for (let sites = ids.filter((id) => this.needsProof(id)); sites.length > 0; ) {
+      const proofs = await post<FleetProofView[]>(`${this.base}/proofs`, { sites }, BULK_MS);
+      for (const { site, proof } of proofs) all.set(site, proof);
+      // The relay cuts a long answer short. Ask for the rest as long as that brings something.
+      const rest = sites.filter((id) => !all.has(id));
+      sites = rest.length < sites.length ? rest : [];
+    }
+    return all;
   }
 
   private verifySite(id: string, proof: string | undefined): Pick<SiteInput, 'isConnected' | 'report' | 'refusal'> {
