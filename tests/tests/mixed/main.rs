@@ -10,6 +10,7 @@
 
 mod carry;
 mod change;
+mod compaction;
 mod fleet;
 mod grow;
 mod hosts;
