@@ -6,6 +6,7 @@ mod catalogue;
 mod endpoints;
 mod groups;
 mod links;
+mod new_site;
 mod real_charts;
 mod registries;
 mod release;

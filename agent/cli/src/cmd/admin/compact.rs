@@ -1,17 +1,29 @@
 //! `qb admin compact`: has the site drop the changes of its trust log that nothing rests on.
 
 use qb_model::action::Action;
+use qb_model::limits::{TRUST_BYTES, TRUST_ENTRIES};
 
 use crate::change::Change;
 use crate::context::session::Session;
 use crate::error::CliError;
 
+/// For a log that is full of what no compaction drops, such as changes of owners and publishers.
+const WAY_OUT: &str =
+    "if the log stays nearly full, move the clusters to a new site: qb cluster release --help";
+
 /// Signs the summary of the verified trust log. The site decides what it drops, and changes nobody's rights by that.
 pub(super) async fn run(session: &mut Session<'_>) -> Result<(), CliError> {
-    let summary = session.verified().await?.trust.summary_digest();
+    let site = session.verified().await?;
+    let (summary, (entries, bytes)) = (site.trust.summary_digest(), site.trust.usage());
+    let way_out = (entries >= TRUST_ENTRIES / 4 * 3 || bytes >= TRUST_BYTES / 4 * 3).then_some(WAY_OUT);
     let change = Change::new(Action::TrustCompact { summary }, "qb admin compact");
-    if let Some(view) = session.change(&change).await? {
-        session.finish(&view, "the trust log is compacted", None)?;
+    match session.change(&change).await {
+        Ok(Some(view)) => session.finish(&view, "the trust log is compacted", way_out),
+        Ok(None) => Ok(()),
+        Err(error) if way_out.is_some() && error.reason.as_deref() == Some("nothing_to_compact") => {
+            let remedy = Vec::from_iter(error.remedy.as_deref().into_iter().chain(way_out)).join("\n");
+            Err(error.remedy(remedy))
+        }
+        Err(error) => Err(error),
     }
-    Ok(())
 }

@@ -74,7 +74,8 @@ pub(super) fn check_room(trust: &TrustState, people: &People, site: &Name) -> Re
         (TRUST_BYTES as u64).saturating_sub(used) / 1024
     );
     Err(CliError::refused(text).remedy(format!(
-        "make room in the fleet: qb fleet admin compact\nor at the site: qb --site {site} admin compact"
+        "make room in the fleet: qb fleet admin compact\nor at the site: qb --site {site} admin compact\n\
+         if both have been done, move the site's clusters to a new site: qb cluster release --help"
     )))
 }
 
