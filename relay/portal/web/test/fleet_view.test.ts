@@ -83,7 +83,7 @@ test('proofs that a full answer leaves out are asked for again, until an answer 
   for (const [proofsPerAnswer, health] of [[2, 'ok'], [0, 'unverified']] as const) {
     const fleet = await TestFleet.of(...Array.from({ length: 5 }, (_, n) => `shop-${proofsPerAnswer}-${n}`));
     fleet.proofsPerAnswer = proofsPerAnswer;
-    assert.deepEqual((await visit(fleet)).sites.map((site) => site.health), Array(5).fill(health));
+    assert.deepEqual(ranked(await visit(fleet)).map((row) => row.split(' ')[1]), Array(5).fill(health));
   }
 });
 
