@@ -24,7 +24,8 @@ fn measure<T: Serialize>(name: &str, make: impl Fn() -> T) -> Result<[(String, f
         times.push(begun.elapsed().as_secs_f64() * 1e3);
     }
     times.sort_by(f64::total_cmp);
-    let build = if cfg!(debug_assertions) { ", unoptimised" } else { "" };
+    let is_debug = std::env::current_exe()?.iter().any(|folder| folder == "debug");
+    let build = if is_debug { ", unoptimised" } else { "" };
     Ok([(format!("{name}{build}, ms"), times[TIMES / 2]), (format!("{name}, bytes"), bytes as f64)])
 }
 
