@@ -13,10 +13,6 @@ ROOT = pathlib.Path(__file__).resolve().parent.parent
 LEVELS = {"ci": ("ci",), "all": ("ci", "all"), "long": ("long",)}
 # Bytes of memory that suites need for each core that they keep busy.
 MEMORY_PER_CORE = 6 << 30
-# Suites ask for what they need at their busiest, and wait for much of the time. While cores are idle, they may together
-# ask for this many times the machine's cores. On two cores that is three laboratories of three hosts. If all three get
-# busy at once, each has two thirds of a core, which is close to what etcd needs on a slow machine.
-OVERCOMMIT = 1.7
 
 
 class UsageError(Exception):
@@ -73,33 +69,17 @@ def with_prerequisites(suites: list[Suite], names: list[str]) -> list[Suite]:
     return [suite for suite in suites if suite.name in wanted]
 
 
-@dataclasses.dataclass(frozen=True)
-class Capacity:
-    """The sum of `cores` that running suites may have: always, and while the machine is partly idle."""
-
-    cores: float
-    overcommitted: float
-
-    @classmethod
-    def of_this_machine(cls) -> Capacity:
-        """All its cores, as far as it has the memory."""
-        cores = len(os.sched_getaffinity(0))
-        most = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / MEMORY_PER_CORE
-        return cls(min(cores, most), min(cores * OVERCOMMIT, most))
+def usable_cores() -> float:
+    """How many cores suites may keep busy on this machine: all for which it has the memory."""
+    return min(len(os.sched_getaffinity(0)), os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / MEMORY_PER_CORE)
 
 
-def next_suite(waiting: list[Suite], running: list[Suite], capacity: Capacity, idle: float = 0) -> Suite | None:
-    """The first suite that may start now. One that wants more cores than there are gets all of them.
-
-    `idle` is how many cores were unused lately. A suite may overcommit if that is a third of what it asks for. Those
-    of CI and the long ones always have their cores to themselves.
-    """
+def next_suite(waiting: list[Suite], running: list[Suite], cores: float) -> Suite | None:
+    """The first suite that may start now. One that wants more cores than there are gets all of them."""
     unfinished = {suite.name for suite in waiting + running}
     locked = {lock for suite in running for lock in suite.locks}
     for suite in waiting:
-        asked = [min(one.cores, capacity.cores) for one in [*running, suite]]
-        may_overcommit = idle >= asked[-1] / 3 and all(one.level == "all" for one in [*running, suite])
-        fits = round(sum(asked) - (capacity.overcommitted if may_overcommit else capacity.cores), 3) <= 0
+        fits = round(sum(min(one.cores, cores) for one in [*running, suite]) - cores, 3) <= 0
         if fits and unfinished.isdisjoint(suite.after) and locked.isdisjoint(suite.locks):
             return suite
     return None

@@ -22,24 +22,18 @@ from collections.abc import Iterator
 
 import suite_plan as plan
 import suite_results as verdicts
-from suite_load import IdleCores, disk_usage, has_disk_for_more, idle_seconds
-from suite_plan import ROOT, Capacity, Suite, UsageError
+from suite_plan import ROOT, Suite, UsageError
 from suite_results import FAILED, INCOMPLETE, INTERRUPTED, PASSED, SKIPPED, STATE, Result
 
 # Variables that reach every suite: they say where things lie and how they are built, not what is tested.
 OF_THE_MACHINE = ("QB_LAB_CACHE", "QB_LAB_DIR", "QB_LAB_MIRROR", "QB_LAB_SAVE", "QB_PACKAGES_FROM")
 # Lines of its log that a failed suite shows. CI keeps no other record.
 TAIL = 400 if os.environ.get("CI") else 30
-LABORATORIES = pathlib.Path(os.environ.get("QB_LAB_DIR", ROOT / "target/lab"))
-# Seconds between two checks of the running suites and of the load.
-POLL = 0.1
 
 
 def use_idle_time() -> None:
     """Lets this process and its children run only when no other one wants the processor."""
     os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
-    # The kernel then counts their time apart, so that `idle_seconds` can count it as unused.
-    os.nice(19)
     # Where the kernel groups processes by session, the group needs a low priority, too.
     with contextlib.suppress(OSError):
         pathlib.Path("/proc/self/autogroup").write_text("19", encoding="utf-8")
@@ -116,28 +110,24 @@ class Run:
                 os.killpg(child.pid, signal.SIGKILL if self.is_interrupted else signal.SIGINT)
         self.is_interrupted = True
 
-    def run(self, waiting: list[Suite], capacity: Capacity) -> None:
+    def run(self, waiting: list[Suite], cores: float) -> None:
         """Runs suites until all have ended, or until a signal has ended those that ran."""
         # Under `nohup`, hanging up stays ignored.
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
             if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:
                 signal.signal(number, self.interrupt)
-        load = IdleCores()
         while True:
-            idle = load.add(time.monotonic(), idle_seconds())
-            if not has_disk_for_more(*disk_usage(LABORATORIES)):
-                idle = 0
-            if not self.is_interrupted and (suite := plan.next_suite(waiting, list(self.running), capacity, idle)):
+            if not self.is_interrupted and (suite := plan.next_suite(waiting, list(self.running), cores)):
                 waiting.remove(suite)
-                load.restart()
                 self.start(suite)
                 if self.is_interrupted and suite in self.running:
                     # The signal came while it started.
                     os.killpg(self.running[suite].pid, signal.SIGINT)
             elif self.running:
-                time.sleep(POLL)
+                pid, status = os.wait()
                 for suite, child in list(self.running.items()):
-                    if child.poll() is not None:
+                    if child.pid == pid:
+                        child.returncode = os.waitstatus_to_exitcode(status)
                         self.finish(suite)
             else:
                 return
@@ -148,7 +138,7 @@ def remove_laboratories(since: float) -> None:
 
     A signal ends a test at once, and its hosts would go on running.
     """
-    for folder in LABORATORIES.glob("t-*"):
+    for folder in pathlib.Path(os.environ.get("QB_LAB_DIR", ROOT / "target/lab")).glob("t-*"):
         lock = folder.with_suffix(".lock")
         if not folder.is_dir() or not lock.exists() or folder.stat().st_mtime < since:
             continue
@@ -178,13 +168,13 @@ def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="just test-all", description=__doc__)
     parser.add_argument("suites", nargs="*", metavar="SUITE", help="only these; by default all of the level")
     parser.add_argument("--level", choices=plan.LEVELS, default="all", help="those of CI, of test-all or of test-long")
-    parser.add_argument("--cores", type=float, help="keep at most so many busy; by default all")
+    parser.add_argument("--cores", type=float, default=plan.usable_cores(), help="keep at most so many busy")
     parser.add_argument("--allow-skipped", action="store_true", help="do not fail because a test lacked its input")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--table", action="store_true", help="run nothing, and print the table")
     mode.add_argument("--again", action="store_true", help="also run the suites that have passed on this tree")
     arguments = parser.parse_args()
-    if arguments.cores is not None and not arguments.cores > 0:
+    if not arguments.cores > 0:
         parser.error("--cores must be more than 0")
     return arguments
 
@@ -206,8 +196,7 @@ def main() -> int:
             again = [s for s in plan.with_prerequisites(suites, [suite.name for suite in due]) if s not in due]
             run.first_runs = {suite.name: run.results[suite.name] for suite in again}
             begun = time.time()
-            cores = arguments.cores
-            run.run(again + due, Capacity(cores, cores) if cores else Capacity.of_this_machine())
+            run.run(again + due, arguments.cores)
             if run.is_interrupted:
                 remove_laboratories(begun)
     tree = verdicts.current_tree()

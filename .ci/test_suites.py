@@ -16,8 +16,7 @@ import sys
 import tempfile
 import unittest
 
-from suite_load import IdleCores, has_disk_for_more, idle_seconds
-from suite_plan import Capacity, Suite, next_suite
+from suite_plan import Suite, next_suite
 from suite_results import Result, Tree, elapsed
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
@@ -239,33 +238,7 @@ class Plans(unittest.TestCase):
             ([later], [half], None),
             ([later], [], later),
         ]:
-            self.assertEqual(next_suite(waiting, running, Capacity(2, 2)), expected, (waiting, running))
-
-    def test_idle_cores_are_filled_up_to_a_limit(self) -> None:
-        one, two, three = (Suite(name, cores=1.5) for name in "abc")
-        of_ci, soak = Suite("d", "ci", 1.5), Suite("e", "long", 1.5)
-        for waiting, running, idle, starts in [
-            (two, [one], 0.5, True),
-            (two, [one], 0.4, False),
-            (three, [one, two], 2, False),
-            (two, [of_ci], 2, False),
-            (of_ci, [one], 2, False),
-            (soak, [one], 2, False),
-        ]:
-            chosen = next_suite([waiting], running, Capacity(2, 4), idle)
-            self.assertEqual(chosen is not None, starts, (waiting, running, idle))
-
-    def test_idle_cores_are_averaged_over_a_whole_window_since_the_last_start(self) -> None:
-        load = IdleCores()
-        averages = [load.add(now, idle) for now, idle in [(0, 0), (30, 60), (50, 60), (80, 85)]]
-        self.assertEqual(averages, [0, 0, 1.2, 0.5])
-        load.restart()
-        self.assertEqual(load.add(90, 105), 0)
-        self.assertGreater(idle_seconds(), 0)
-
-    def test_a_further_laboratory_must_not_bring_the_disk_to_its_alert(self) -> None:
-        for used, free, has_room in [(60, 30, True), (70, 20, False), (5, 10, False), (900, 100, False)]:
-            self.assertEqual(has_disk_for_more(used << 30, free << 30), has_room, (used, free))
+            self.assertEqual(next_suite(waiting, running, 2), expected, (waiting, running))
 
     def test_overlaps_count_once_and_pauses_not_at_all(self) -> None:
         runs = [(100, 7), (0, 10), (2, 3), (8, 5)]
