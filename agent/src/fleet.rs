@@ -35,6 +35,7 @@ pub async fn run(services: Arc<Services>) {
     let mut states = node.state.clone();
     loop {
         let state = states.latest();
+        services.fleet_copy.delete_if_left(&state).await;
         let has_orders = !state.fleet_open_orders().is_empty();
         let has_results = sign_results(&services, &state).await;
         let command =

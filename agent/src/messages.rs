@@ -131,6 +131,10 @@ pub mod kind {
     pub const INHERIT: u8 = 57;
     /// Get a voter's signed report for the fleet: the log index to wait for, answered by the report and its proof.
     pub const FLEET_REPORT: u8 = 70;
+    /// Add to a voter's copy of the fleet's log, on the bulk lane: a [`qb_link::fleet::CopyPiece`], answered by the copy's position.
+    pub const FLEET_COPY_ADD: u8 = 71;
+    /// Read that copy, on the bulk lane: an offset, answered by a [`crate::site::fleet_copy::CopyPage`] if the voter has one.
+    pub const FLEET_COPY_READ: u8 = 72;
     /// Sign the identity provider's keys: the payload of an `sso.keys`, answered by the signature, or by
     /// the reason against it.
     pub const SSO_SIGN: u8 = 80;

@@ -25,6 +25,7 @@
 //! | `fleet` | fleet logs: delivery to sites, results, reports, alerts, metrics |
 //! | `door` | the API for a session; registration, tunnels, downloads |
 //! | `packages` | the agent packages, with the site's enrolment file in them |
+//! | `claims` | an owner's request to register their sites when these connect |
 //! | `scope` | a site and the org that it belongs to |
 //! | `sites` `reload` | starts and removes sites; applies a changed configuration |
 //! | `sso` | which sites accept a login by single sign-on |
@@ -46,6 +47,7 @@
 //! - Every table, queue, body and wait has a limit in `limits`.
 
 mod acme;
+mod claims;
 pub mod clock;
 pub mod config;
 mod counters;

@@ -13,6 +13,16 @@ pub const REGISTERING: usize = 2;
 pub const REGISTRATIONS: usize = 16;
 /// Those of one address, so that a slow sender cannot keep others from registering.
 pub const REGISTRATIONS_ADDRESS: usize = 2;
+/// A site that no fleet lists is checked against claims only while fewer registrations run, so that listed ones come first.
+pub const REGISTRATIONS_CLAIMED: usize = 4;
+/// How long a claim lasts. Agents connect at least once a minute.
+pub const CLAIM_LIFE: Duration = Duration::from_secs(120);
+/// Claims of an org at a time.
+pub const CLAIMS_ORG: usize = 8;
+/// By how much the time in a claim's proof may differ from the relay's. Whoever has seen the proof can repeat it until then.
+pub const CLAIM_PROOF_AGE: Duration = Duration::from_secs(900);
+/// Bytes of a claim, as JSON.
+pub const CLAIM_BYTES: usize = 16 * 1024;
 /// How long an agent may take to send the trust log that registers its site. It ends a link after 45 s without a message.
 pub const REGISTER_BY_LINK: Duration = Duration::from_secs(30);
 /// Bytes of an accepted invitation: a token and a key.
@@ -249,6 +259,16 @@ pub const PROOF_BYTES: usize = qb_model::limits::ATTESTATION_BYTES;
 pub const RESULTS_SITE: usize = 512;
 /// How long a site may take to receive and commit an offer.
 pub const SYNC: Duration = Duration::from_secs(90);
+/// A piece of a site's copy of the log ends with the entry that takes it over this many bytes.
+pub const COPY_PIECE_BYTES: usize = 128 * 1024;
+/// Sites of a fleet whose copies are filled at the same time, so that an upgrade of all does not delay orders.
+pub const COPY_FILLS: usize = 8;
+/// Shortest pause of a site that has to wait for those. Its id adds up to 25 s.
+pub const COPY_WAIT: Duration = Duration::from_secs(10);
+/// A copy begins anew once an owner's checkpoint is at least so many entries after its own.
+pub const COPY_RENEWAL: u64 = 512;
+/// For how long a site that does not store its copy gets no pieces.
+pub const COPY_PAUSE: Duration = Duration::from_secs(3600);
 /// First pause after an exchange with a site failed. It doubles each time.
 pub const SYNC_RETRY: Duration = Duration::from_millis(500);
 /// Longest such pause, so that a site which regains its leader soon gets a removal. On a fork it is [`SYNC_REST`].

@@ -13,6 +13,7 @@ use tokio::sync::{Mutex, Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::claims::Claims;
 use crate::config::Settings;
 use crate::counters::Counters;
 use crate::fleet::Fleets;
@@ -84,6 +85,7 @@ pub struct Relay {
     pub(crate) registry: Mutex<()>,
     pub(crate) sites: RwLock<Sites>,
     pub(crate) fleets: Fleets,
+    pub(crate) claims: Claims,
 }
 
 impl Relay {

@@ -86,6 +86,7 @@ impl Relay {
             registry: Mutex::new(()),
             sites: RwLock::default(),
             fleets: fleet::Fleets::default(),
+            claims: crate::claims::Claims::default(),
             settings: RwLock::new(Arc::clone(&settings)),
         });
         relay.store.put_orgs(config.orgs.clone()).await?;

@@ -45,6 +45,8 @@ pub(crate) enum Note {
     Fleets,
     /// An invited person sent a key.
     JoinRequest(qb_portal::join::KeyRequest),
+    /// An owner claims their sites.
+    Claim(crate::claims::Claim),
 }
 
 /// This instance.

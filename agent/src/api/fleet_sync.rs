@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use axum::http::StatusCode;
 use bytes::Bytes;
 use qb_link::fleet::{SyncRequest, SyncResponse};
 use qb_model::Digest;
 use qb_model::fleet::sync::Offer;
-use qb_portal::view::Problem;
+use qb_portal::error::code;
+use qb_portal::view::{FleetCopyView, Problem};
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 
@@ -23,11 +25,16 @@ pub(super) async fn answer(services: &Services, body: &[u8]) -> Result<Bytes, Pr
     let request = SyncRequest::decode(body)
         .map_err(|why| Problem::malformed("fleet exchange", why, "upgrade the agents of this site"))?;
     // Outside a fleet, the leader may be of a release that does not know the proposal.
-    if let Some(offer) = request.offer.filter(|_| services.node.site().fleet_head().is_some())
-        && let Err(why) = apply(services, offer).await
-    {
-        tracing::warn!("cannot apply what the relay sent for the fleet: {why}");
-    }
+    let is_member = services.node.site().fleet_head().is_some();
+    let applying = async {
+        if let Some(offer) = request.offer.filter(|_| is_member)
+            && let Err(why) = apply(services, offer).await
+        {
+            tracing::warn!("cannot apply what the relay sent for the fleet: {why}");
+        }
+    };
+    let copying = async { services.fleet_copy.add(request.copy.filter(|_| is_member)?).await };
+    let ((), copy) = tokio::join!(applying, copying);
     let (report, proof) =
         fleet_report::current(services).await.map(|texts| (texts.report, texts.proof)).unzip();
     let if_new = |text: Option<String>, known: Option<Digest>| {
@@ -40,8 +47,32 @@ pub(super) async fn answer(services: &Services, body: &[u8]) -> Result<Bytes, Pr
         no_voter: report.is_none(),
         report: if_new(report, request.report),
         proof: if_new(proof, request.proof),
+        copy,
     };
     Ok(response.encode().into())
+}
+
+/// A page of the best copy of the fleet's log that a voter has.
+pub(super) async fn copy(services: &Services, offset: u64) -> Result<FleetCopyView, Problem> {
+    let page = services.fleet_copy.read(offset).await;
+    let page = page.map_err(|why| {
+        Problem::unavailable("Cannot read the copy of the fleet's log", why, "try another site")
+    })?;
+    let page = page.ok_or_else(|| {
+        let detail = "No voter of this site has a copy of a fleet's log.";
+        Problem::new(code::NOT_FOUND, StatusCode::NOT_FOUND, "Not found", detail, "try another site")
+    })?;
+    let state = services.node.site();
+    Ok(FleetCopyView {
+        people: state.trust().fleet().and_then(|fleet| Some(fleet.people.as_ref()?.head().digest)),
+        v: 1,
+        fleet: page.fleet,
+        seq: page.last.seq,
+        head: page.last.digest,
+        checkpoint: page.checkpoint,
+        entries: page.entries.lines().map(str::to_owned).collect(),
+        next: page.next,
+    })
 }
 
 async fn apply(services: &Services, offer: Offer) -> Result<(), String> {

@@ -18,6 +18,7 @@ use crate::site::archive::Archive;
 use crate::site::attestation::Attestor;
 use crate::site::clocks::Clocks;
 use crate::site::epochs::EpochManager;
+use crate::site::fleet_copy::FleetCopy;
 use crate::site::proposals::Proposer;
 use crate::site::sso_keys::SsoKeys;
 use crate::software::bundles::Bundles;
@@ -55,6 +56,8 @@ pub struct Services {
     pub history: Arc<Recorder>,
     /// The last report for the fleet.
     pub fleet_report: Arc<LastReport>,
+    /// The copy of the fleet's log.
+    pub fleet_copy: Arc<FleetCopy>,
     /// Links to relays.
     pub uplinks: Arc<Uplinks>,
     /// Tunnels to API servers.

@@ -93,6 +93,10 @@ impl Site for AgentSite {
         super::fleet_sync::answer(&self.with, &body).await
     }
 
+    async fn fleet_copy(&self, offset: u64) -> Answer<qb_portal::view::FleetCopyView> {
+        super::fleet_sync::copy(&self.with, offset).await
+    }
+
     async fn sites(&self) -> Answer<Vec<SiteView>> {
         Ok(vec![self.site().await?])
     }

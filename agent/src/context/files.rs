@@ -108,6 +108,18 @@ pub fn write_atomic(path: &Path, bytes: &[u8], mode: u32) -> Result<(), FileErro
     write().map_err(io("write", path))
 }
 
+/// Replaces all of a file from `offset` on by `bytes`, durably. A missing file is created with mode 0600.
+pub fn write_from(path: &Path, offset: u64, bytes: &[u8]) -> Result<(), FileError> {
+    let write = || -> io::Result<()> {
+        let mut file = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)?;
+        file.set_len(offset)?;
+        file.seek(io::SeekFrom::Start(offset))?;
+        file.write_all(bytes)?;
+        file.sync_all()
+    };
+    write().map_err(io("write", path))
+}
+
 /// Renames a file within its directory, durably.
 pub fn rename(from: &Path, to: &Path) -> Result<(), FileError> {
     let dir = to.parent().unwrap_or(Path::new("."));

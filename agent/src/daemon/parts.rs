@@ -34,6 +34,7 @@ use crate::site::archive::Archive;
 use crate::site::attestation::{AttestationStore, Attestor};
 use crate::site::clocks::Clocks;
 use crate::site::epochs::EpochManager;
+use crate::site::fleet_copy::FleetCopy;
 use crate::site::node_commands::NodeCommands;
 use crate::site::proposals::Proposer;
 use crate::site::seats::{SeatStatus, Seats};
@@ -127,6 +128,7 @@ impl Agent {
             member_knocks: Arc::default(),
             api_servers: Arc::default(),
             fleet_report: Arc::default(),
+            fleet_copy: Arc::new(FleetCopy::open(node.clone())),
             sso_keys: Arc::new(SsoKeys::new(proposer.clone())),
             proposer: proposer.clone(),
             clocks: clocks.clone(),

@@ -18,6 +18,7 @@
 //! | `epochs` | recovery after the loss of most voters, backup and restore |
 //! | `sso_keys` | the machines that fetch the identity provider's keys, and sign them into the trust log |
 //! | `archive` | audit records on disk, after the state has dropped them |
+//! | `fleet_copy` | a copy of the fleet's log on a voter's disk, from which an owner rebuilds a relay |
 //! | `read_index` `records` | linearizable reads; access to the audit chain |
 
 pub mod addons;
@@ -25,6 +26,7 @@ pub mod archive;
 pub mod attestation;
 pub mod clocks;
 pub mod epochs;
+pub mod fleet_copy;
 pub mod held_options;
 pub mod leader;
 pub(crate) mod level;

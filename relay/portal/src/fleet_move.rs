@@ -15,6 +15,12 @@ pub fn restore_nonce(org: &Name, fleet: Digest, head: Digest) -> Nonce {
     Nonce(Sha256::digest(format!("qb-fleet-restore {org} {fleet} {head}")).into())
 }
 
+/// The same for the login in a [`crate::view::SiteClaim`].
+pub fn claim_nonce(org: &Name, fleet: Option<Digest>) -> Nonce {
+    let fleet = fleet.map_or_else(|| "none".to_owned(), |id| id.to_string());
+    Nonce(Sha256::digest(format!("qb-claim {org} {fleet}")).into())
+}
+
 /// A log of the changes of people in `live` before the entry `last`, and of that entry. Its [`FleetLog::with_history`] verifies
 /// a piece of the archive that ends there, without the rest of the archive in memory.
 ///

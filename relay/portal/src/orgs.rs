@@ -5,7 +5,9 @@ use axum::extract::Request;
 use qb_model::{Name, PublicKey, SiteId};
 
 use crate::site::Answer;
-use crate::view::{InvitationView, JoinedView, MetricsTokenView, OrgRole, OrgView, RegisteredView};
+use crate::view::{
+    InvitationView, JoinedView, MetricsTokenView, OrgRole, OrgSiteView, OrgView, RegisteredView,
+};
 
 /// Companies and their sites. `by` is the key of the request's session. An org that it does not belong to is answered like
 /// one that does not exist. The router calls the `require_` method that a route's rule names before it calls any other.
@@ -19,6 +21,9 @@ pub trait Orgs: crate::Fleets {
 
     /// Registers a site. The request is passed whole, because its limits depend on the client's address.
     async fn register(&self, request: Request) -> Answer<RegisteredView>;
+
+    /// Takes a [`crate::view::SiteClaim`], and returns the sites that its key has in the org so far.
+    async fn claim_sites(&self, request: Request) -> Answer<Vec<OrgSiteView>>;
 
     /// Deletes all that the relay has of a site that is not connected.
     async fn remove_site(&self, site: SiteId) -> Answer<()>;

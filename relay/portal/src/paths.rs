@@ -97,6 +97,11 @@ below_site! {
     fleet_sync "fleet";
 }
 
+/// A page of a site's copy of its fleet's log.
+pub fn fleet_copy(site: &str, offset: u64) -> String {
+    format!("{}/log?offset={offset}", fleet_sync(site))
+}
+
 /// The fleets of the session's key; POST creates one.
 pub const FLEETS: &str = "/v1/fleets";
 

@@ -32,6 +32,7 @@ table! {
     post "/v1/login" => login::login, Anybody, Door;
     get "/v1/sso" => login::sso_logins, Anybody, Door;
     post "/v1/register" => orgs::register, Anybody, Door;
+    post "/v1/claims" => orgs::claim_sites, Anybody, Door;
     post "/v1/invitations" => orgs::join, Anybody, Door;
     post "/v1/join-requests" => join::request_to_join, Anybody, Door;
     delete "/v1/login" => login::logout, Session, Door;
@@ -114,5 +115,6 @@ table! {
     get "/v1/fleets/{fleet}/bundles" => fleet_bundles::list, Fleet(Viewer), Door;
     post "/v1/fleets/{fleet}/bundles/{digest}" => fleet_bundles::put, Fleet(Operator), Door;
     delete "/v1/fleets/{fleet}/bundles/{digest}" => fleet_bundles::remove, Fleet(Operator), Door;
+    get "/v1/sites/{site}/fleet/log" => fleets::fleet_copy, Admin(Operator, NotBrowser), Link;
     post "/v1/sites/{site}/fleet" => fleets::sync_fleet, Admin(Owner, Full), Link;
 }

@@ -169,6 +169,10 @@ pub trait Site: Send + Sync + 'static {
         let _ = body;
         Err(unsupported("Cannot deliver fleet entries"))
     }
+    /// A page of the site's copy of its fleet's log. `offset` is 0, or comes from the page before.
+    async fn fleet_copy(&self, _offset: u64) -> Answer<crate::view::FleetCopyView> {
+        Err(unsupported("Cannot read the copy of the fleet's log"))
+    }
     /// The file of a bundle that is stored at this door.
     async fn bundle_file(&self, digest: Digest) -> Answer<Upload> {
         Err(Problem::not_found::<&str>(

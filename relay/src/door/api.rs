@@ -313,6 +313,12 @@ impl Site for RelayDoor {
         ask(self.site()?, paths::backup_targets).await
     }
 
+    async fn fleet_copy(&self, offset: u64) -> Answer<qb_portal::view::FleetCopyView> {
+        let site = self.site()?;
+        request::fetch(site, LinkRequest::get(paths::fleet_copy(&site.id().to_string(), offset)), ASK_LONG)
+            .await
+    }
+
     async fn volume_backups(&self) -> Answer<qb_portal::view::VolumeBackupsView> {
         ask(self.site()?, paths::volume_backups).await
     }

@@ -35,7 +35,9 @@ pub(super) async fn add(relay: &Relay, fleet: &LiveFleet, envelope: String) -> A
     let void = keys.filter(|key| log.people().signatory(key, now).is_none()).collect();
     let new =
         NewCheckpoint { key: signed.signer(), envelope: envelope.into_bytes(), live: LiveEntries::of(&log) };
-    Ok(relay.store.add_checkpoint(new, void).await?)
+    relay.store.add_checkpoint(new, void).await?;
+    fleet.note_checkpoint().await;
+    Ok(())
 }
 
 /// The newest checkpoint that suits the key `by`, with a page of its entries from number `from` on.

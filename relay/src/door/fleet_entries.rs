@@ -104,8 +104,13 @@ pub(super) async fn append(
             "ask an owner to send it: qb fleet repair --file LOG",
         ));
     }
-    // Sites wait for missing parts, so only an owner may leave them out.
-    if parts.is_none() && !(is_repair && is_owner) {
+    // Sites wait for missing parts, so only an owner may leave them out, of an entry that is old or that others have signed.
+    let is_own = signed
+        .envelope()
+        .signatures()
+        .iter()
+        .any(|line| line.keyid.parse::<KeyId>().is_ok_and(|id| id.key == by));
+    if parts.is_none() && !(is_owner && (is_repair || !is_own)) {
         require_parts(relay, fleet, &signed).await?;
     }
     let new = prepare(relay, fleet, &log, &signed, (parts, Room::InForce)).await?;

@@ -27,11 +27,11 @@ use super::register::refused;
 use crate::relay::Relay;
 use crate::store::{LiveEntries, NewCheckpoint, NewFleet, RESTORING};
 
-/// The key that has signed a login for this relay with this nonce. Its age does not matter: it allows only one log.
-fn signer(relay: &Relay, proof: &[u8], nonce: Nonce) -> Option<PublicKey> {
+/// The key that has signed a login for this relay with this nonce, and the time in that login.
+pub(super) fn signer(relay: &Relay, proof: &[u8], nonce: Nonce) -> Option<(PublicKey, Millis)> {
     let id: KeyId = Envelope::parse(proof).ok()?.signatures().first()?.keyid.parse().ok()?;
     let (login, _) = document::open::<Login>(proof, id.kind, &id.key).ok()?;
-    (login.server_key == relay.public && login.nonce == nonce).then_some(id.key)
+    (login.server_key == relay.public && login.nonce == nonce).then_some((id.key, login.issued_ms))
 }
 
 /// Sequence numbers and envelopes.
@@ -81,7 +81,8 @@ pub(super) async fn restore(
     from: Option<IpAddr>,
 ) -> Answer<FleetView> {
     let (id, org, now) = (new.id, new.org.clone(), new.now);
-    let key =
+    // The age of the proof does not matter, since it allows only one log.
+    let (key, _) =
         signer(relay, piece.proof.as_bytes(), restore_nonce(&org, id, piece.head)).ok_or_else(|| {
             refused(
                 "The proof is not signed for this relay, org and log.",

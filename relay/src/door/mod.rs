@@ -15,7 +15,7 @@
 //! | `reads` | views, current or as last read |
 //! | `intents` | submitting intents, and their state |
 //! | `tunnel` | tunnels to clusters |
-//! | `register` | registration of sites |
+//! | `register` `claim` | registration of sites |
 //! | `fleets` `fleet_entries` `fleet_register` `bundles` | what people of a fleet read, append, register and upload |
 //! | `fleet_restore` `fleet_archive` | takes a log that the relay has lost or never had, and then its archive |
 //! | `downloads` | downloads of agent packages |
@@ -24,6 +24,7 @@
 
 mod api;
 pub(crate) mod bundles;
+mod claim;
 pub(crate) mod downloads;
 mod fleet_archive;
 mod fleet_checkpoints;
@@ -37,7 +38,7 @@ mod join;
 pub(crate) mod line;
 mod login;
 pub(crate) mod observe;
-mod orgs;
+pub(crate) mod orgs;
 mod quota;
 mod reads;
 pub(crate) mod register;

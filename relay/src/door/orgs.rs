@@ -28,7 +28,7 @@ use crate::store::{KeyChange, OrgRow};
 
 /// Whether the key has signed a site's charter or one of its own trust entries, or an owner of the org has added it there.
 /// Any member of the org can register a site that merely lists the key.
-fn is_key_of_site(site: &PackedSite, org: &OrgRow, key: &PublicKey) -> bool {
+pub(crate) fn is_key_of_site(site: &PackedSite, org: &OrgRow, key: &PublicKey) -> bool {
     // Every key in a charter has signed it.
     if site.charter.body().founders.iter().flat_map(|founder| &founder.keys).any(|own| own.key == *key) {
         return true;
@@ -110,6 +110,10 @@ pub(super) fn check_org_key(relay: &Relay, row: &OrgRow, key: &PublicKey) -> Ans
     Err(Problem::new(code::KEY_CLASS, StatusCode::FORBIDDEN, "Refused", detail, remedy))
 }
 
+pub(super) fn site_view(site: &LiveSite) -> OrgSiteView {
+    OrgSiteView { id: site.id(), name: site.name.clone(), connected: site.links.gateway().is_some() }
+}
+
 impl RelayDoor {
     fn org_view(&self, by: &PublicKey, org: OrgRow) -> Option<OrgView> {
         let role = org.role_of(by)?;
@@ -117,11 +121,7 @@ impl RelayDoor {
         let mut sites = if sees_all { self.relay.all_sites() } else { self.relay.sites_of(by) };
         sites.retain(|site| *site.scope().org() == org.name);
         sites.sort_by(|a, b| a.name.cmp(&b.name));
-        let sites = sites.iter().map(|site| OrgSiteView {
-            id: site.id(),
-            name: site.name.clone(),
-            connected: site.links.gateway().is_some(),
-        });
+        let sites = sites.iter().map(|site| site_view(site));
         let sites_quota = self.relay.settings().quota(&org.name).sites as u64;
         Some(OrgView {
             v: 1,
@@ -138,6 +138,10 @@ impl RelayDoor {
 impl Orgs for RelayDoor {
     async fn register(&self, request: Request) -> Answer<RegisteredView> {
         register::register(&self.relay, request).await
+    }
+
+    async fn claim_sites(&self, request: Request) -> Answer<Vec<OrgSiteView>> {
+        super::claim::claim(&self.relay, request).await
     }
 
     async fn require_role(&self, by: PublicKey, org: &Name, need: OrgRole) -> Answer<()> {

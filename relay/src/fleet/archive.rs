@@ -84,6 +84,7 @@ impl LiveFleet {
             results: watch::Sender::default(),
             revision: Mutex::new(row.revision),
             parts: tokio::sync::Mutex::default(),
+            copies: super::copies::Copies::default(),
         });
         let shared = Arc::clone(&fleet);
         spawn_blocking(move || shared.add_results(&results)).await.map_err(|_| StoreError::Lost)?;
@@ -129,7 +130,11 @@ impl LiveFleet {
         Ok(page)
     }
 
-    async fn archived(&self, store: &Store, numbers: Vec<u64>) -> Result<Vec<SignedEntry>, StoreError> {
+    pub(super) async fn archived(
+        &self,
+        store: &Store,
+        numbers: Vec<u64>,
+    ) -> Result<Vec<SignedEntry>, StoreError> {
         if numbers.is_empty() {
             return Ok(Vec::new());
         }

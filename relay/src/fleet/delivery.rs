@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use qb_link::fleet::{SyncRequest, SyncResponse};
@@ -18,12 +19,15 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::LiveFleet;
+use super::copies::Copying;
 use super::reports::LatestReport;
-use crate::limits::{PROBE, RESULTS_GATHER, RESULTS_SITE, SYNC, SYNC_REST, SYNC_RETRY, SYNC_RETRY_MAX};
+use crate::limits::{
+    COPY_WAIT, PROBE, RESULTS_GATHER, RESULTS_SITE, SYNC, SYNC_REST, SYNC_RETRY, SYNC_RETRY_MAX,
+};
 use crate::link::request::{self, LinkRequest};
 use crate::relay::Relay;
 use crate::site::LiveSite;
-use crate::store::Store;
+use crate::store::{Store, StoreError};
 use crate::this_instance::Note;
 
 /// The exchanges with a site over one gateway.
@@ -47,6 +51,9 @@ struct Delivery {
     stalled: Option<(Want, u64)>,
     /// Why the site gets no entries, as it was last logged.
     withheld: Option<&'static str>,
+    copying: Copying,
+    /// Whether the site is known not to rest on a claim alone. Until then it gets no entries.
+    is_settled: bool,
 }
 
 const UNCHECKED_TIMES: &str = "it lacks a change of people from before the log was restored, whose time this relay could not check; \
@@ -107,14 +114,17 @@ impl Delivery {
             due: Instant::now(),
             stalled: None,
             withheld: None,
+            copying: Copying::default(),
+            is_settled: false,
         }
     }
 
     /// Exchanges with the site until there is nothing to offer, and sets the time of the next attempt.
-    async fn step(&mut self, relay: &Relay, site: &LiveSite, has_news: bool) {
+    async fn step(&mut self, relay: &Arc<Relay>, site: &Arc<LiveSite>, has_news: bool) {
         let is_due = self.due <= Instant::now();
         if is_due {
             (self.stalled, self.due) = (None, Instant::now() + SYNC_REST);
+            self.copying.forget();
         }
         if let Err(error) = self.catch_up(relay, site, has_news || is_due).await {
             if self.failures == 0 {
@@ -126,11 +136,24 @@ impl Delivery {
             self.due = Instant::now() + SYNC_RETRY.saturating_mul(1 << self.failures.min(16)).min(longest);
             self.failures = self.failures.saturating_add(1);
         }
+        if self.copying.is_waiting {
+            let spread = Duration::from_millis(100 * u64::from(site.id().0.0[0]));
+            self.due = self.due.min(Instant::now() + COPY_WAIT + spread);
+        }
     }
 
-    async fn catch_up(&mut self, relay: &Relay, site: &LiveSite, mut must_ask: bool) -> Result<()> {
-        // An owner who registers a site after a restore vouches for the restored log.
+    async fn catch_up(&mut self, relay: &Arc<Relay>, site: &Arc<LiveSite>, mut must_ask: bool) -> Result<()> {
         let mut member_of = relay.fleets.of_site(site);
+        // Entry 0 alone lists nothing, and `qb` of release 0.3 may have sent just that.
+        if let Some(fleet) = member_of.as_ref().filter(|fleet| !self.is_settled && fleet.log().head().seq > 0)
+        {
+            settle_claim(relay, site, fleet).await?;
+            if site.is_removed() {
+                return Ok(());
+            }
+            self.is_settled = true;
+        }
+        // An owner who registers a site after a restore vouches for the restored log.
         let unchecked = member_of.take_if(|fleet| {
             let is_older = Some(site.registered()) < fleet.served_since();
             is_older && site.verified().trust.fleet().is_some_and(|it| fleet.has_unchecked_times_for(it))
@@ -149,6 +172,7 @@ impl Delivery {
             return Ok(());
         };
         must_ask |= self.want.is_none() && self.failures == 0;
+        let mut fill = None;
         loop {
             let position = self.want.clone().map(|want| (want, fleet.log().head().seq));
             let offer = match &position {
@@ -161,8 +185,13 @@ impl Delivery {
                 }
                 _ => None,
             };
-            let has_offer = offer.is_some();
-            if !std::mem::take(&mut must_ask) && !has_offer {
+            let piece = match self.want.as_ref().filter(|want| member_of.is_some() && want.fleet == fleet.id)
+            {
+                Some(want) => self.copying.next_piece((&relay.store, &fleet), &want.head, &mut fill).await?,
+                None => None,
+            };
+            let (has_offer, reaches) = (offer.is_some(), piece.as_ref().map(|piece| piece.reaches));
+            if !std::mem::take(&mut must_ask) && !has_offer && piece.is_none() {
                 if position.is_some() && position != self.stalled {
                     self.failures = 0;
                 }
@@ -170,11 +199,15 @@ impl Delivery {
             }
             // After an error, the position is unknown.
             let before = self.want.take();
-            let request = SyncRequest { offer, report: report.digest, proof: report.proof_digest };
+            let copy = piece.or_else(|| self.copying.question());
+            let request = SyncRequest { offer, report: report.digest, proof: report.proof_digest, copy };
             let mut response = exchange(site, &request, self.failures).await?;
             // Perhaps only this node is cut off from the voters.
             if response.no_voter && site.links.live().len() > 1 {
                 response = exchange(site, &request, self.failures ^ 1).await.unwrap_or(response);
+            }
+            if request.copy.is_some() {
+                self.copying.record(site, reaches, response.copy);
             }
             store_results(relay, &fleet, &response.results).await?;
             if let Some(text) = response.report {
@@ -191,6 +224,15 @@ impl Delivery {
                 bail!("it ignored an offer; it may have no leader, or follow another history of the fleet");
             }
         }
+    }
+}
+
+/// Removes a site that a claim has registered, unless its fleet lists it. A stolen machine would otherwise receive the log again.
+async fn settle_claim(relay: &Arc<Relay>, site: &Arc<LiveSite>, fleet: &LiveFleet) -> Result<(), StoreError> {
+    match relay.store.is_claimed(site.id()).await? {
+        true if fleet.log().sites().contains_key(&site.id()) => relay.store.confirm_claimed(site.id()).await,
+        true => relay.remove_site(Arc::clone(site)).await,
+        false => Ok(()),
     }
 }
 

@@ -5,12 +5,14 @@
 //! |---|---|
 //! | `archive` | opens a stored fleet, and reads archived entries |
 //! | `delivery` | brings each site what it lacks, and collects its results |
+//! | `copies` | has each site keep a copy of the log, from which an owner can rebuild the relay |
 //! | `reports` | verifies and stores the reports of a site |
 //! | `alerts` `groups` | sends the alerts of all sites on the fleet's channels |
 //! | `metrics` | the metrics of an org |
 
 pub(crate) mod alerts;
 mod archive;
+mod copies;
 pub(crate) mod delivery;
 mod groups;
 pub(crate) mod metrics;
@@ -51,6 +53,7 @@ pub(crate) struct LiveFleet {
     revision: Mutex<FleetRevision>,
     /// The parts that were read last, by root. Locked while some are read, so that all sites share one read.
     parts: tokio::sync::Mutex<VecDeque<(Digest, Arc<Parts>)>>,
+    copies: copies::Copies,
 }
 
 fn damaged(fleet: Digest, why: impl Display) -> StoreError {
@@ -293,7 +296,7 @@ impl Fleets {
                 }
                 Some(_) if revision.made != RESTORING => tracing::warn!(
                     fleet = %fleet.name,
-                    "the database has lost entries of the fleet's log; whoever used the fleet last must run: qb fleet repair"
+                    "the database has lost entries of the fleet's log; an owner must run: qb fleet repair"
                 ),
                 _ => {}
             }

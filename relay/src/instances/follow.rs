@@ -32,6 +32,7 @@ pub(super) async fn listen(relay: Arc<Relay>, own: u64, server: Server, changed:
         Note::JoinRequest(request) => {
             relay.site(&request.invitation.site).iter().for_each(|site| site.add_join_request(&request));
         }
+        Note::Claim(claim) => relay.claims.add(claim),
         Note::Fleets => relay.fleets.changed.notify_one(),
         Note::Sessions => relay.sessions_changed.notify_one(),
     };

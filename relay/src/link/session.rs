@@ -146,7 +146,7 @@ async fn register(
         Ok(site) => return Some(site),
         Err(why) => why,
     };
-    tracing::info!(site = %peer.site, code = why.code, "a listed site is not registered: {}", why.text);
+    tracing::info!(site = %peer.site, code = why.code, "a site is not registered: {}", why.text);
     let last_word = async {
         let (mut from, to) = tokio::io::split(incoming.recv().await?);
         let mut to = push::Writer::new(to, peer.version);

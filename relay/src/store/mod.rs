@@ -55,7 +55,7 @@ use recent::Recent;
 pub(crate) use reports::NewReport;
 pub(crate) use sessions::{OrgSeniority, SessionRow};
 pub(crate) use signed_copies::{NewRecord, StateLabel};
-pub(crate) use sites::{NewSite, Revision, SiteRow, ViewRow};
+pub(crate) use sites::{CLAIMED, NewSite, Revision, SiteRow, ViewRow};
 pub(crate) use snapshots::{SharedPeople, Snapshot, SnapshotRow, Source};
 use sql::Db;
 pub(crate) use trust::SharedEntries;

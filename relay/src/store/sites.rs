@@ -10,6 +10,10 @@ use super::signed_copies::part;
 use super::sql::{Db, values};
 use super::{Snapshot, Store, StoreError, snapshots, trust};
 
+/// What is stored in place of a signed registration for a site that a claim for its fleet has registered, until that fleet
+/// turns out to list it.
+pub(crate) const CLAIMED: &[u8] = b"claimed";
+
 /// Tells one stored state of a site from another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Revision {
@@ -74,6 +78,19 @@ impl Store {
             })
         })
         .await
+    }
+
+    /// Whether a site has [`CLAIMED`] as its registration.
+    pub(crate) async fn is_claimed(&self, site: SiteId) -> Result<bool, StoreError> {
+        let sql = "SELECT count(*) FROM sites WHERE id = ?1 AND registration = ?2";
+        self.read(move |db| Ok(db.count(sql, values![site, &CLAIMED.to_vec()])? > 0)).await
+    }
+
+    /// Makes a claimed site one that its fleet's list has registered.
+    pub(crate) async fn confirm_claimed(&self, site: SiteId) -> Result<(), StoreError> {
+        let sql = "UPDATE sites SET registration = ?3 WHERE id = ?1 AND registration = ?2";
+        self.write(move |db| db.execute(sql, values![site, &CLAIMED.to_vec(), &Vec::<u8>::new()]).map(drop))
+            .await
     }
 
     /// A site with the entries of its trust log from number `trust` on, and those of its roster after record `roster`.

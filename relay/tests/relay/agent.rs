@@ -348,6 +348,7 @@ impl Site for Door {
             results: self.results.lock().unwrap().clone(),
             report: serde_json::to_string(&report.sign(&key(self.site.base, voter))).ok(),
             proof: serde_json::to_string(&proof).ok(),
+            copy: None,
         };
         Ok(response.encode().into())
     }

@@ -193,6 +193,7 @@ impl Machine {
             report: self.report.as_ref().and_then(|(_, signed)| unless_held(signed, request.report)),
             proof: unless_held(&self.proof, request.proof),
             no_voter: false,
+            copy: None,
         }
     }
 }

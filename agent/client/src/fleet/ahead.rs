@@ -36,7 +36,7 @@ impl FleetSession {
             site_list(&ahead, false)
         );
         Err(Error::refused(text).remedy(format!(
-            "on a computer that has the entries: qb fleet repair\nif they are lost permanently, repeat the command with --confirm {word}"
+            "an owner takes them from the sites: qb fleet repair\nif they are lost permanently, repeat the command with --confirm {word}"
         )))
     }
 }

@@ -11,9 +11,11 @@ pub mod progress;
 pub mod reports;
 pub mod select;
 mod session;
+mod site_copy;
 pub mod sites;
 
 pub use append::{Appended, refused};
 pub use checkpoint::Start;
 pub use order::{NewOrder, ORDER_LIFE_MS};
 pub use session::{FleetSession, relay_client};
+pub use site_copy::SiteCopy;

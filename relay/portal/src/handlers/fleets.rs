@@ -1,4 +1,4 @@
-//! Fleets. Only a relay has them; an agent answers 404, except to the relay's own request [`sync_fleet`].
+//! Fleets. Only a relay has them; an agent answers 404, except to [`fleet_copy`] and the relay's own request [`sync_fleet`].
 
 use std::io::Write as _;
 use std::sync::Arc;
@@ -21,8 +21,8 @@ use crate::pages::accepts;
 use crate::site::Answer;
 use crate::view::{
     FleetAppend, FleetArchive, FleetArchiveView, FleetCharters, FleetCheckpoint, FleetCheckpointView,
-    FleetLogView, FleetPartsView, FleetPendingView, FleetProofView, FleetProofsRequest, FleetRegistration,
-    FleetReportsView, FleetView, Problem, RegisteredView, RelayChannelView,
+    FleetCopyView, FleetLogView, FleetPartsView, FleetPendingView, FleetProofView, FleetProofsRequest,
+    FleetRegistration, FleetReportsView, FleetView, Problem, RegisteredView, RelayChannelView,
 };
 
 #[derive(Deserialize)]
@@ -35,6 +35,12 @@ pub(crate) struct LogQuery {
 #[serde(deny_unknown_fields)]
 pub(crate) struct ReportsQuery {
     since: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct CopyQuery {
+    offset: Option<String>,
 }
 
 /// A large JSON response, compressed if the client accepts that.
@@ -231,6 +237,17 @@ pub(crate) async fn fleet_channels(
     by: Member,
 ) -> JsonAnswer<Vec<RelayChannelView>> {
     orgs(&door)?.fleet_channels(by.fleet()?).await.map(Json)
+}
+
+/// Read a page of the site's copy of its fleet's log, from which `qb fleet repair` rebuilds a relay.
+#[utoipa::path(get, path = "/v1/sites/{site}/fleet/log", tag = "fleet",
+    params(("offset" = Option<u64>, Query, description = "`next` of the page before; 0 by default. A page beyond the end has no entries.")),
+    responses((status = 200, body = FleetCopyView)))]
+pub(crate) async fn fleet_copy(
+    context: RequestContext,
+    query: QueryParams<CopyQuery>,
+) -> JsonAnswer<FleetCopyView> {
+    context.site.fleet_copy(number("offset", query.0.offset.as_deref(), 0)?).await.map(Json)
 }
 
 /// Deliver fleet entries to a site, and read its position and report. Relays send this over their links.

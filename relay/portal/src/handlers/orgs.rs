@@ -17,8 +17,8 @@ use crate::limits::ROLE_BYTES;
 use crate::orgs::Orgs;
 use crate::site::Answer;
 use crate::view::{
-    InvitationView, JoinRequest, JoinedView, MetricsTokenView, OrgView, Problem, RegisteredView,
-    Registration, RoleRequest,
+    InvitationView, JoinRequest, JoinedView, MetricsTokenView, OrgSiteView, OrgView, Problem, RegisteredView,
+    Registration, RoleRequest, SiteClaim,
 };
 
 fn no_relay() -> Problem {
@@ -81,6 +81,19 @@ pub(crate) async fn register(
     request: Request,
 ) -> Answer<(StatusCode, Json<RegisteredView>)> {
     Ok((StatusCode::CREATED, Json(orgs(&door)?.register(request).await?)))
+}
+
+/// Register the sites that a key of an org owns when they connect within two minutes. At a relay only.
+///
+/// This brings sites back to a relay that has lost its database, where nobody can log in yet. A site must have signed for this
+/// org, unless it is in a fleet and has signed for none. The answer has the key's sites so far; repeat the request to wait longer.
+#[utoipa::path(post, path = "/v1/claims", tag = "org", request_body = SiteClaim,
+    responses((status = 200, body = Vec<OrgSiteView>)))]
+pub(crate) async fn claim_sites(
+    State(door): State<Arc<Door>>,
+    request: Request,
+) -> JsonAnswer<Vec<OrgSiteView>> {
+    orgs(&door)?.claim_sites(request).await.map(Json)
 }
 
 /// Remove a decommissioned site, as an owner of the site or of its org. At a relay only.

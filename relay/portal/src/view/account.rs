@@ -107,6 +107,21 @@ pub struct RoleRequest {
     pub role: OrgRole,
 }
 
+/// Has a relay register the sites that a key owns when they connect.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SiteClaim {
+    /// The org that they belong to.
+    #[schema(value_type = String)]
+    pub org: Name,
+    /// The id of their fleet, which the relay must lack; null for sites that are in no fleet.
+    #[schema(value_type = Option<String>)]
+    pub fleet: Option<qb_model::Digest>,
+    /// The envelope of a login of the last 15 minutes, as JSON text, by a key of the org. Its nonce is the SHA-256 of the text
+    /// `qb-claim ORG FLEET`, with the fleet's id in full, or `none`.
+    pub proof: String,
+}
+
 /// A new invitation. It is shown only once.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InvitationView {

@@ -125,6 +125,33 @@ pub struct FleetLogView {
     pub entries: Vec<String>,
 }
 
+/// A page of a site's copy of its fleet's log. The site has not verified it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FleetCopyView {
+    /// Version of this document: 1.
+    pub v: u8,
+    /// The fleet's id.
+    #[schema(value_type = String)]
+    pub fleet: Digest,
+    /// The sequence number of the copy's last entry.
+    pub seq: u64,
+    /// The digest of that entry.
+    #[schema(value_type = String)]
+    pub head: Digest,
+    /// The digest of the last change of people that the site has verified; null before it has any.
+    #[schema(value_type = Option<String>, required)]
+    pub people: Option<Digest>,
+    /// The envelope of an owner's checkpoint, as JSON text. The copy has the entries that it names, and all later ones. Null
+    /// if the copy has every entry.
+    #[schema(required)]
+    pub checkpoint: Option<String>,
+    /// The envelopes of this page, as JSON text.
+    pub entries: Vec<String>,
+    /// The `offset` of the next page; null on the last.
+    #[schema(required)]
+    pub next: Option<u64>,
+}
+
 /// Appends an entry to a fleet log, or adds signatures to one that waits for approvals.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

@@ -35,7 +35,7 @@ mod volumes;
 pub use access::{AccessView, CertificateRequest, CertificateView, ClusterAccessView};
 pub use account::{
     InvitationView, JoinRequest, JoinedView, MetricsTokenView, OrgMemberView, OrgRole, OrgSiteView, OrgView,
-    RegisteredView, Registration, RoleRequest, SessionView,
+    RegisteredView, Registration, RoleRequest, SessionView, SiteClaim,
 };
 pub use cluster::{
     AddonState, AddonView, AdoptionState, BackupView, ClusterState, ClusterUpgradeState, ClusterUpgradeView,
@@ -47,8 +47,9 @@ pub use epoch::{FencedView, RecoveryView, RestoreView, SurvivorView};
 pub use event::{AlertView, AuditExport, AuditView, Event, HistoryView, SampleView};
 pub use fleet::{
     FleetAppend, FleetArchive, FleetArchiveView, FleetCharters, FleetCheckpoint, FleetCheckpointView,
-    FleetLogView, FleetPartialLog, FleetPartsView, FleetPendingView, FleetProofView, FleetProofsRequest,
-    FleetRegistration, FleetReportsView, FleetRestore, FleetSiteView, FleetView, RelayChannelView,
+    FleetCopyView, FleetLogView, FleetPartialLog, FleetPartsView, FleetPendingView, FleetProofView,
+    FleetProofsRequest, FleetRegistration, FleetReportsView, FleetRestore, FleetSiteView, FleetView,
+    RelayChannelView,
 };
 pub use groups::{GroupNodeView, GroupsView, NodeGroupView};
 pub use inspection::{CapacityView, FailureView, NamespaceView, ServiceLogView, WarningView, WorkloadsView};

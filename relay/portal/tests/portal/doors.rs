@@ -64,6 +64,7 @@ async fn a_session_opens_the_network_door() {
             "state",
             "volumes",
             "join-requests",
+            "fleet/log",
         ]
         .iter()
         .any(|end| path.ends_with(end));

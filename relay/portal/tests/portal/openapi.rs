@@ -248,6 +248,7 @@ fn fields_that_are_always_sent_are_required() {
             "FleetPart.",
             "FleetPartialLog.",
             "FleetRestore.",
+            "SiteClaim.",
         ]
         .iter()
         .any(|sent| field.starts_with(sent))

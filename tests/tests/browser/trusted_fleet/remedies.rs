@@ -185,7 +185,7 @@ fn lose_an_entry(f: &mut Fixture, relay: &mut Relay, page: &str) -> Result<()> {
     run(f, &[], &repair)?;
 
     be_refused(f, relay, page)?;
-    f.browser.click(SOON, "summary", "If no computer has these entries")?;
+    f.browser.click(SOON, "summary", "If these entries are lost permanently")?;
     let join = shown(f, "--again")?;
     let is_disabled = f.browser.js("return document.querySelector('details[open] .dz').disabled", &[])?;
     ensure!(is_disabled == true, "it needs no confirmation");

@@ -17,12 +17,12 @@ const COMPUTERS: &str = r#"at() { computer=$1; shift; qb --config $computer/conf
     new() { at $1 fleet use --relay "$RELAY" --key keys/$2.key -- "$(cat id)"; }"#;
 
 impl Fleet {
-    fn on_computers(&self, script: &str) -> Result<()> {
+    pub(super) fn on_computers(&self, script: &str) -> Result<()> {
         self.shell(&format!("{COMPUTERS}\n{script}"))
     }
 
     /// Deploys versions from a computer. It connects anew for every tenth.
-    fn deploy_versions(&self, computer: &str, versions: std::ops::Range<u32>) -> Result<()> {
+    pub(super) fn deploy_versions(&self, computer: &str, versions: std::ops::Range<u32>) -> Result<()> {
         self.deploy_padded(computer, versions, 0)
     }
 

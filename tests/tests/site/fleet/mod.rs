@@ -7,6 +7,7 @@ mod charts;
 mod checkpoints;
 mod cli;
 mod downloads;
+mod from_sites;
 mod generated;
 mod history;
 mod library;

@@ -234,10 +234,12 @@ fn agents_of_the_previous_release_return_and_move() {
         fleet.binaries.agent.clone_from(&release.binaries.agent);
         fleet.join("lyon", 1, &[])?;
         fleet.go_afar()?;
+        fleet.shell("qb node policy --consent on --all-sites -y --wait=1m")?;
         fleet.lose_database()?;
         let (_second, new) = fleet.second_relay()?;
         fleet.remote(&format!(
-            r#"{new}; fails 0 'from 1 of 1' afar fleet repair
+            r#"{new}; fails 1 'lacks entries that 1 site (lyon) received' afar fleet repair
+            fails 0 'from 1 of 1' qb fleet repair
             fails 0 'no longer needs' afar fleet move $NEW --relay-key="$NEW_KEY" -y"#
         ))?;
         fleet.relay.kill();

@@ -11,6 +11,7 @@
 //! | `follow` | prints what sites have signed about an entry |
 //! | `accounts` | the sites' own admins that a removal leaves |
 //! | `other_relay` | points this computer at another relay |
+//! | `from_sites` | takes the log from the copies that sites keep |
 //! | `upload` | brings a relay the log and parts that it lacks |
 //!
 //! The other files are verbs.
@@ -24,6 +25,7 @@ pub(super) mod channel;
 mod compact;
 mod destructive;
 mod follow;
+mod from_sites;
 mod join;
 mod lacking;
 mod listing;
@@ -36,10 +38,10 @@ mod recovery;
 mod relocate;
 mod repair;
 mod retry;
-mod setup;
+pub(super) mod setup;
 pub(super) mod sign;
 pub mod status;
-mod upload;
+pub(super) mod upload;
 pub(super) mod waves;
 
 use qb_client::fleet::progress;

@@ -1,45 +1,51 @@
 //! `qb fleet repair`. It sends only the log: a relay registers the sites that a fleet lists when their agents connect.
 
-use std::path::PathBuf;
-use std::time::{Duration, Instant};
+mod start;
 
-use qb_client::local::fleet_log;
+use std::path::PathBuf;
+use std::time::Instant;
+
 use qb_model::fleet::log::FleetLog;
 use qb_model::fleet::summary::SiteInput;
-use qb_model::words::fingerprint;
-use qb_model::{Name, NodeId, PublicKey};
+use qb_model::{Name, NodeId, PublicKey, SiteId};
 use qb_portal::paths;
 use qb_portal::view::{FleetReportsView, FleetView};
 use serde_json::json;
 
+use super::from_sites::Search;
 use super::progress::pause;
 use super::sign::{is_open, member_report, site_list};
-use super::{audit, other_relay, upload};
+use super::{other_relay, setup, upload};
 use crate::args::values;
-use crate::cmd::relay::connect::fetch_key;
+use crate::cmd::relay::claim::RETURN;
 use crate::context::Ctx;
 use crate::door::RelayUrl;
 use crate::error::CliError;
-use crate::fleet::{FleetSession, refused, relay_client};
+use crate::fleet::FleetSession;
 use crate::local::fleets::FleetConfig;
 use crate::text::{names, plural};
-
-/// How long sites are waited for, unless `--wait` says otherwise. Agents connect again within a minute.
-const RETURN: Duration = Duration::from_secs(90);
+use start::Start;
 
 /// `qb fleet repair`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   qb fleet repair
-  qb fleet repair --file acme.jsonl
   qb fleet repair --relay https://spare.example --relay-key KEY
+  qb fleet repair ID --relay https://relay.example --relay-key KEY --org acme --key ana.key
 
-It sends this computer's copy of the log. The sites then register by themselves, also those that are offline now.")]
+It sends this computer's copy of the log, and takes what that lacks from the sites. A computer that does not know the
+fleet needs only its id and an owner's key. The sites then register by themselves, also those that are offline now.")]
 pub struct RepairArgs {
+    /// The fleet's whole id, on a computer that does not know the fleet; `qb fleet show` prints it
+    #[arg(value_name = "ID", allow_hyphen_values = true)]
+    id: Option<String>,
+    /// Take missing entries only from this site; its whole id is quicker and safer than its name
+    #[arg(long, value_name = "SITE", allow_hyphen_values = true)]
+    from: Option<String>,
     /// Take the entries from a log that `qb fleet audit --export` or `qb fleet forget` has saved
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// The fleet's relay is gone permanently: continue at this one, which the sites trust already
+    /// The relay, on a computer that does not know the fleet; or a second one that the sites trust, if the first is gone permanently
     #[arg(long, value_name = "URL", requires = "relay_key")]
     relay: Option<RelayUrl>,
     /// That relay's public key
@@ -50,22 +56,65 @@ pub struct RepairArgs {
     org: Option<Name>,
 }
 
-pub(super) async fn run(ctx: &Ctx, args: RepairArgs) -> Result<(), CliError> {
-    let old = ctx.current_fleet()?;
-    let mut live = old.load_log(&ctx.paths)?;
-    if let Some(path) = &args.file {
-        add_saved(ctx, &old, &mut live, &audit::read(path)?)?;
+/// Takes from the sites the entries that follow the relay's log. Returns whether this computer has more entries now.
+async fn take_later(
+    fleet: &mut FleetSession<'_>,
+    sites: &[SiteInput],
+    only: Option<&str>,
+) -> Result<bool, CliError> {
+    let (ctx, id) = (fleet.ctx, fleet.config.id);
+    // Nobody could confirm them, and `check_complete` says so.
+    if !ctx.globals.yes && !ctx.can_prompt() {
+        return Ok(false);
     }
-    let config = match args.relay.zip(args.relay_key) {
-        Some(relay) => other_relay::config_at(ctx, &old, relay, args.org).await?,
-        None => check_key(ctx, &old).await.map(|()| old.clone())?,
-    };
-    let key = ctx.open_fleet_key(ctx.globals.key.as_ref().unwrap_or(&old.key))?;
-    let (mut fleet, is_restored) = upload::connect(ctx, config, live, key).await?;
-    let sent = upload::send_missing(&fleet, &old.open_archive(&ctx.paths, &fleet.log)?, 0).await?;
-    sent.warn_of_gap(ctx);
+    let mut search =
+        Search::new(ctx, (fleet.client.with_same_login(), &fleet.key), (id, Some(&fleet.log)), only);
+    search.ask(ahead(&fleet.log, sites)).await;
+    let Some(found) = search.newest().await? else { return Ok(false) };
+    if found.copy.has_gap() {
+        let text = format!(
+            "The relay's log is older than the checkpoint at which the copy at site {} begins.",
+            found.site
+        );
+        return Err(CliError::refused(text).remedy(format!(
+            "on a computer that has used the fleet since then: qb fleet repair\nor the relay's operator removes the fleet, and you repeat the command: qb-relay fleet remove {id} --force"
+        )));
+    }
+    found.confirm(ctx)?;
+    fleet.log = found.copy.store(&fleet.config, &ctx.paths)?;
+    Ok(true)
+}
+
+/// The sites whose reports name an entry beyond the end of the log.
+fn ahead(log: &FleetLog, sites: &[SiteInput]) -> Vec<(SiteId, Name)> {
+    let seq = |site: &SiteInput| member_report(log, site).and_then(|report| Some(report.fleet.as_ref()?.seq));
+    sites
+        .iter()
+        .filter(|site| seq(site) > Some(log.head().seq))
+        .map(|site| (site.id, site.name.clone()))
+        .collect()
+}
+
+/// Sends the relay what this computer has and it lacks.
+async fn send(fleet: &mut FleetSession<'_>) -> Result<upload::Sent, CliError> {
+    let paths = &fleet.ctx.paths;
+    let sent = upload::send_missing(fleet, &fleet.config.open_archive(paths, &fleet.log)?, 0).await?;
+    sent.warn_of_gap(fleet.ctx);
     fleet.refresh().await?;
-    fleet.config.save_log(&ctx.paths, &fleet.log)?;
+    fleet.config.save_log(paths, &fleet.log)?;
+    Ok(sent)
+}
+
+pub(super) async fn run(ctx: &Ctx, args: RepairArgs) -> Result<(), CliError> {
+    let id = args.id.as_deref().map(setup::parse_id).transpose()?;
+    let known = start::known_fleet(ctx, id)?;
+    let ctx = &if known.is_some() { ctx.clone() } else { ctx.with_imported_keys()? };
+    let Start { old, config, log, key } = match known {
+        Some(old) => Box::pin(start::with_log(ctx, &args, old)).await?,
+        None => Box::pin(start::with_key(ctx, &args, id)).await?,
+    };
+    let (mut fleet, is_restored) = upload::connect(ctx, config, log, key).await?;
+    let mut sent = send(&mut fleet).await?;
     if is_restored {
         let last = fleet.log.head().seq;
         ctx.out.hint(&format!("The relay has the log of {} again, up to entry {last}.", old.name));
@@ -87,6 +136,10 @@ pub(super) async fn run(ctx: &Ctx, args: RepairArgs) -> Result<(), CliError> {
         ctx.out.print_err(&error.lines().join("\n"));
     }
     let sites = await_sites(&mut fleet, |_| is_restored).await?;
+    if Box::pin(take_later(&mut fleet, &sites, args.from.as_deref())).await? {
+        sent = send(&mut fleet).await?;
+        ctx.out.hint(&format!("The relay has the log up to entry {} now.", fleet.log.head().seq));
+    }
     let absent = report(&fleet, &sites)?.map(|absent| {
         CliError::still_going(format!(
             "The relay has no report yet from {absent}. Each site registers when it connects."
@@ -102,39 +155,6 @@ pub(super) async fn run(ctx: &Ctx, args: RepairArgs) -> Result<(), CliError> {
             check_complete(&fleet, Some(&sites), &sent.incomplete)
         }
     }
-}
-
-/// Continues `live` with the newer entries of a saved log, and puts those that are not in force into this computer's archive.
-fn add_saved(ctx: &Ctx, config: &FleetConfig, live: &mut FleetLog, saved: &FleetLog) -> Result<(), CliError> {
-    let head = live.head();
-    let is_older = saved.id() == live.id() && live.may_contain(&saved.head());
-    if !is_older && (!saved.contains(&head) || saved.complete_from() > head.seq + 1) {
-        let text = format!("The file does not continue the log of {} on this computer.", config.name);
-        return Err(
-            CliError::refused(text).remedy("list its changes, and repeat them: qb fleet audit --file FILE")
-        );
-    }
-    let mut archived =
-        Vec::from_iter(saved.entries().iter().filter(|it| live.is_archived(it.entry().seq)).cloned());
-    let newer = upload::entries_from(saved, head.seq + 1).iter().map(|signed| signed.to_bytes());
-    fleet_log::extend(live, newer, &mut archived).map_err(refused)?;
-    config.archive(&ctx.paths, &archived)
-}
-
-/// Refuses a relay that has lost its key, too.
-async fn check_key(
-    ctx: &Ctx,
-    FleetConfig { relay: url, relay_key, .. }: &FleetConfig,
-) -> Result<(), CliError> {
-    let shown = fetch_key(&relay_client(ctx, url), url).await.map_err(|error| {
-        error.remedy("if the relay is gone, and the sites trust a second one: qb fleet repair --relay URL --relay-key KEY")
-    })?;
-    if shown == *relay_key {
-        return Ok(());
-    }
-    let (shown, trusted) = (fingerprint(&shown.0), fingerprint(&relay_key.0));
-    Err(CliError::refused(format!("The relay at {url} has the key {shown}, but the sites trust {trusted}. Nothing was sent."))
-        .remedy("ask its operator to put relay.key back\nif the sites trust a second relay: qb fleet repair --relay URL --relay-key KEY"))
 }
 
 /// Names what only the former database had.
@@ -231,16 +251,13 @@ pub(super) fn check_complete(
     incomplete: &[(u64, Name)],
 ) -> Result<(), CliError> {
     let log = &fleet.log;
-    let is_ahead = |site: &&SiteInput| {
-        member_report(log, site)
-            .and_then(|report| report.fleet.as_ref())
-            .is_some_and(|at| at.seq > log.head().seq)
-    };
-    let ahead = Vec::from_iter(sites.into_iter().flatten().filter(is_ahead).map(|site| site.name.as_str()));
+    let ahead =
+        Vec::from_iter(ahead(log, sites.unwrap_or_default()).into_iter().map(|(_, name)| name.to_string()));
     if !ahead.is_empty() {
         let text = format!("This computer's log lacks entries that {} received.", site_list(&ahead, false));
-        return Err(CliError::failed(text)
-            .remedy("before anybody signs, on the computer that signed last: qb fleet repair"));
+        return Err(CliError::failed(text).remedy(
+            "before anybody signs, while one of them is connected: qb fleet repair (without a terminal, add --yes)\nif their agents are older than 0.4, on the computer that signed last: qb fleet repair\nto give up entries that you do not trust: qb fleet join SITE --again",
+        ));
     }
     let is_needed = |(seq, _): &&(u64, Name)| {
         sites.is_none_or(|sites| sites.iter().any(|site| is_open(member_report(log, site), *seq)))

@@ -90,7 +90,7 @@ pub struct UseArgs {
 }
 
 /// A client of a relay, and the relay's key, which is printed for comparison.
-async fn contact(
+pub(in crate::cmd) async fn contact(
     ctx: &Ctx,
     url: &RelayUrl,
     expected: Option<PublicKey>,
@@ -229,15 +229,36 @@ fn only_key(ctx: &Ctx) -> Result<Name, CliError> {
     }
 }
 
+/// The key with which a computer that may know neither site nor fleet logs in at a relay.
+pub(in crate::cmd) fn open_key(ctx: &Ctx) -> Result<Key, CliError> {
+    ctx.open_fleet_key(&chosen_key(ctx).map_or_else(|| only_key(ctx), Ok)?)
+}
+
+/// The id of a fleet as it was typed.
+pub(super) fn parse_id(text: &str) -> Result<Digest, CliError> {
+    text.parse().map_err(|_| {
+        CliError::usage(format!("{} is not the whole id of a fleet.", clean(text)))
+            .remedy("a colleague finds it with: qb fleet show")
+    })
+}
+
 /// Downloads and verifies the entries in force of the fleet whose id was typed.
 async fn add(ctx: &Ctx, args: &UseArgs, url: &RelayUrl) -> Result<FleetConfig, CliError> {
-    let id: Digest = args.name_or_id.parse().map_err(|_| {
-        CliError::usage(format!("{} is not the whole id of a fleet.", clean(&args.name_or_id)))
-            .remedy("a colleague finds it with: qb fleet show")
-    })?;
-    let key = ctx.open_fleet_key(&chosen_key(ctx).map_or_else(|| only_key(ctx), Ok)?)?;
+    let id = parse_id(&args.name_or_id)?;
+    let key = open_key(ctx)?;
     let (mut client, relay_key) = contact(ctx, url, args.relay_key).await?;
     client.login(&key, relay_key, now()).await?;
+    download(ctx, id, (url, relay_key), client, key).await
+}
+
+/// The same from a relay at which `key` is logged in. The caller stores the result.
+pub(super) async fn download(
+    ctx: &Ctx,
+    id: Digest,
+    (url, relay_key): (&RelayUrl, PublicKey),
+    client: Client,
+    key: Key,
+) -> Result<FleetConfig, CliError> {
     let views: Vec<FleetView> = client.get(paths::FLEETS).await?;
     let view = views.into_iter().find(|view| view.id == id).ok_or_else(|| {
         CliError::refused(format!("The relay has no fleet {} that key {} belongs to.", id.short(), key.name))
@@ -251,10 +272,7 @@ async fn add(ctx: &Ctx, args: &UseArgs, url: &RelayUrl) -> Result<FleetConfig, C
         let known = FleetConfig::load(&ctx.paths, &name)?;
         old_relay = Some(known.relay.clone()).filter(|old| old != url);
         if known.id != id {
-            return Err(CliError::refused(format!(
-                "This computer knows another fleet with the name {name}."
-            ))
-            .remedy(format!("qb fleet forget {name}, or use another --config")));
+            return Err(name_in_use(&name));
         }
         (log, publisher_key) = (known.load_log(&ctx.paths)?, known.publisher_key);
         if ctx.external.get(&key_name).is_some() {
@@ -271,6 +289,12 @@ async fn add(ctx: &Ctx, args: &UseArgs, url: &RelayUrl) -> Result<FleetConfig, C
     }
     old_relay.map_or(Ok(()), |old| other_relay::replace_doors(&fleet, &old))?;
     Ok(fleet.config.clone())
+}
+
+/// The error for a new fleet that has the name of a known one.
+pub(super) fn name_in_use(name: &Name) -> CliError {
+    CliError::refused(format!("This computer knows another fleet with the name {name}."))
+        .remedy(format!("qb fleet forget {name}, or use another --config"))
 }
 
 pub(super) fn list(ctx: &Ctx) -> Result<(), CliError> {

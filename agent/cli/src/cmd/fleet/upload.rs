@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use qb_client::local::fleet_archive::Archive;
-use qb_model::Name;
 use qb_model::action::Role;
 use qb_model::document::{Document as _, Login};
 use qb_model::fleet::checkpoint::Checkpoint;
 use qb_model::fleet::entry::SignedEntry;
 use qb_model::fleet::log::FleetLog;
 use qb_model::fleet::parts::Parts;
+use qb_model::{Name, Nonce, PublicKey};
 use qb_portal::error::code;
 use qb_portal::fleet_move::restore_nonce;
 use qb_portal::paths;
@@ -107,6 +107,27 @@ pub(super) async fn connect<'a>(
     Ok((FleetSession::new(ctx, config, client, log, key), is_restored))
 }
 
+/// Signs a login for the relay with this key, which proves a request of somebody who cannot log in yet.
+///
+/// # Errors
+/// The key cannot sign.
+pub(in crate::cmd) fn proof(
+    (client, relay): (&Client, PublicKey),
+    key: &Key,
+    nonce: Nonce,
+    purpose: &str,
+) -> Result<String, CliError> {
+    let login = Login {
+        origin: client.door().origin(),
+        server_key: relay,
+        nonce,
+        issued_ms: now(),
+        expires_ms: now().plus(PROOF_LIFE_MS),
+        session_key: key.public,
+    };
+    Ok(text(&key.sign_to(purpose, login.sign(&[]))?.to_bytes()))
+}
+
 /// Sends the entries in force in pieces.
 async fn restore(ctx: &Ctx, config: &FleetConfig, live: &FleetLog, key: &Key) -> Result<(), CliError> {
     let FleetConfig { name, relay: url, org, .. } = config;
@@ -120,15 +141,8 @@ async fn restore(ctx: &Ctx, config: &FleetConfig, live: &FleetLog, key: &Key) ->
     let is_vouched = config.is_vouched_for(&ctx.paths, live, &key.public)?;
     let log = &if is_vouched { live.clone() } else { config.with_archive(&ctx.paths, live)? };
     let (client, head) = (relay_client(ctx, url), log.head());
-    let login = Login {
-        origin: client.door().origin(),
-        server_key: config.relay_key,
-        nonce: restore_nonce(org, log.id(), head.digest),
-        issued_ms: now(),
-        expires_ms: now().plus(PROOF_LIFE_MS),
-        session_key: key.public,
-    };
-    let proof = text(&key.sign_to(&format!("send the fleet's log to {url}"), login.sign(&[]))?.to_bytes());
+    let nonce = restore_nonce(org, log.id(), head.digest);
+    let proof = proof((&client, config.relay_key), key, nonce, &format!("send the fleet's log to {url}"))?;
     let entry = log.get(0).map(|first| text(&first.to_bytes())).unwrap_or_default();
     let request = |restore| FleetRegistration { org: org.clone(), entry: entry.clone(), restore };
     let (checkpoint, mut from) = (checkpoint(log, key, is_vouched)?, 1);

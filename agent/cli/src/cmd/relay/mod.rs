@@ -1,6 +1,7 @@
 //! `qb relay`: the relays that a site trusts.
 
 pub mod add;
+pub(super) mod claim;
 pub mod connect;
 pub mod doors;
 pub mod list;

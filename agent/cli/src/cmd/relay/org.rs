@@ -95,6 +95,8 @@ pub enum OrgCommand {
         #[arg(id = "member", value_name = "KEY", allow_hyphen_values = true, value_parser = public_key::of_person)]
         key: PublicKey,
     },
+    /// Register your sites again at a relay that has lost its database, without reaching their networks
+    ClaimSites(super::claim::ClaimArgs),
     /// Delete the relay's data about a site that no longer exists
     #[command(after_help = "Examples:
   qb relay org remove-site lyon
@@ -110,6 +112,7 @@ pub enum OrgCommand {
 pub(super) async fn run(ctx: &Ctx, verb: OrgCommand) -> Result<(), CliError> {
     let done = match verb {
         OrgCommand::Join => return join(ctx).await,
+        OrgCommand::ClaimSites(args) => return Box::pin(super::claim::run(ctx, args)).await,
         OrgCommand::List => return list(ctx, connect(ctx).await?.get("/v1/orgs").await?),
         OrgCommand::Invite { org, role } => {
             let path = format!("/v1/orgs/{org}/invitations");

@@ -913,6 +913,37 @@ export interface components {
              */
             v: number;
         };
+        /** @description A page of a site's copy of its fleet's log. The site has not verified it. */
+        FleetCopyView: {
+            /**
+             * @description The envelope of an owner's checkpoint, as JSON text. The copy has the entries that it names, and all later ones. Null
+             *     if the copy has every entry.
+             */
+            checkpoint: string | null;
+            /** @description The envelopes of this page, as JSON text. */
+            entries: string[];
+            /** @description The fleet's id. */
+            fleet: string;
+            /** @description The digest of that entry. */
+            head: string;
+            /**
+             * Format: int64
+             * @description The `offset` of the next page; null on the last.
+             */
+            next: number | null;
+            /** @description The digest of the last change of people that the site has verified; null before it has any. */
+            people: string | null;
+            /**
+             * Format: int64
+             * @description The sequence number of the copy's last entry.
+             */
+            seq: number;
+            /**
+             * Format: int32
+             * @description Version of this document: 1.
+             */
+            v: number;
+        };
         /** @description A page of a fleet log. */
         FleetLogView: {
             /** @description The envelopes from the requested sequence number on, as JSON text. */
@@ -2530,6 +2561,18 @@ export interface components {
              */
             until: number;
         };
+        /** @description Has a relay register the sites that a key owns when they connect. */
+        SiteClaim: {
+            /** @description The id of their fleet, which the relay must lack; null for sites that are in no fleet. */
+            fleet?: string | null;
+            /** @description The org that they belong to. */
+            org: string;
+            /**
+             * @description The envelope of a login of the last 15 minutes, as JSON text, by a key of the org. Its nonce is the SHA-256 of the text
+             *     `qb-claim ORG FLEET`, with the fleet's id in full, or `none`.
+             */
+            proof: string;
+        };
         /** @description A site. */
         SiteView: {
             agent_upgrade?: components["schemas"]["AgentUpgradeView"] | null;
@@ -3096,6 +3139,7 @@ export type FleetBundleView = components['schemas']['FleetBundleView'];
 export type FleetCharters = components['schemas']['FleetCharters'];
 export type FleetCheckpoint = components['schemas']['FleetCheckpoint'];
 export type FleetCheckpointView = components['schemas']['FleetCheckpointView'];
+export type FleetCopyView = components['schemas']['FleetCopyView'];
 export type FleetLogView = components['schemas']['FleetLogView'];
 export type FleetPartialLog = components['schemas']['FleetPartialLog'];
 export type FleetPartsView = components['schemas']['FleetPartsView'];
@@ -3200,6 +3244,7 @@ export type Severity = components['schemas']['Severity'];
 export type SignedBody = components['schemas']['SignedBody'];
 export type SignedChannelView = components['schemas']['SignedChannelView'];
 export type SilenceView = components['schemas']['SilenceView'];
+export type SiteClaim = components['schemas']['SiteClaim'];
 export type SiteView = components['schemas']['SiteView'];
 export type SsoFlow = components['schemas']['SsoFlow'];
 export type SsoLogin = components['schemas']['SsoLogin'];

@@ -101,7 +101,7 @@ export const TrustedFleet = ({ log, admin }: { log: FleetLog; admin: string }) =
       <Card title="Repair the log">
         <div class="cb">
           <p class="muted bottom">If the relay was restored from a backup, qb sends it the signed entries that it lost. A browser keeps no copy of them. A lost rollout that began here comes back without its waves: withdraw it, and start another.</p>
-          <Cmd on="a computer that has the entries">{withFleet('qb fleet repair', log)}</Cmd>
+          <Cmd on="an owner's computer">{withFleet('qb fleet repair', log)}</Cmd>
         </div>
       </Card>
     </div>

@@ -16,7 +16,7 @@ function SignAnyway({ fork, sign }: { fork: WouldFork; sign(): void }) {
   const word = `${log.name}/fork`;
   return (
     <details class="gap">
-      <summary>If no computer has these entries</summary>
+      <summary>If these entries are lost permanently</summary>
       <p class="fld">
         You can give them up, and sign anyway. <b>They may have removed people or keys, which then keep their rights.</b> Repeat such removals first. The sites
         that have the entries take no further entry of the fleet until each joins again:
