@@ -1,6 +1,6 @@
 //! Checkpoints: a person's signed statement of which entries were in force at a head of the fleet's log.
 //!
-//! A checkpoint is not an entry, and sites never see one. It gives no rights: a reader still verifies each entry, and the
+//! A checkpoint is not an entry, and no site acts on one. It gives no rights: a reader still verifies each entry, and the
 //! chain of people entries from the first on. It only says that nothing in force is missing, and a reader accepts that only
 //! from somebody who could sign all that the reader can.
 
