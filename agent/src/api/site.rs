@@ -5,6 +5,7 @@ mod bundle_list;
 mod gather;
 mod join;
 mod login;
+mod signed_state;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -213,31 +214,11 @@ impl Site for AgentSite {
     }
 
     async fn backup(&self) -> Answer<Upload> {
-        let bytes = epochs::backup(&self.with.epochs).await?;
-        let length = Some(bytes.len() as u64);
-        Ok(Upload { length, body: futures::stream::iter([Ok(bytes)]).boxed() })
+        Ok(signed_state::upload(epochs::backup(&self.with.epochs).await?))
     }
 
     async fn state(&self, known_log: Option<qb_model::Digest>) -> Answer<Upload> {
-        // The state is most of a backup, so readers get it only when they cannot do without it.
-        let state = self.with.node.site();
-        let is_sufficient = tokio::task::spawn_blocking(move || super::audit::is_sufficient(&state)).await;
-        if is_sufficient.map_err(|_| Problem::internal("Reading the audit"))? {
-            let detail = "The site serves its state only if its audit records are not enough to derive it.";
-            return Err(Problem::refused(
-                "audit_complete",
-                detail,
-                "read the records instead: qb audit export",
-            ));
-        }
-        let backup = epochs::backup(&self.with.epochs).await?;
-        let stripped =
-            tokio::task::spawn_blocking(move || qb_model::backup::for_reader(&backup, known_log)).await;
-        let bytes = stripped.map_err(|_| Problem::internal("Reading the signed state"))?.map_err(|why| {
-            Problem::unavailable("Cannot read the signed state", why, "use another door of the site")
-        })?;
-        let length = Some(bytes.len() as u64);
-        Ok(Upload { length, body: futures::stream::iter([Ok(Bytes::from(bytes))]).boxed() })
+        signed_state::for_reader(&self.with, known_log).await.map(signed_state::upload)
     }
 
     async fn recovery(&self) -> Answer<RecoveryView> {

@@ -1,7 +1,9 @@
 //! Every finding that there is: what it means, why it matters, what helps, and whom it concerns. `qb preflight
 //! explain` prints this table, `docs/preflight.md` is made of it.
 
-mod table;
+mod host;
+mod network;
+mod site;
 
 use std::fmt::Write as _;
 
@@ -11,7 +13,21 @@ use super::Severity::{Error, Warning};
 use super::{Severity, role_text};
 use crate::orders::action::NodeRole;
 
-pub use table::CODES;
+/// All findings, sorted by code.
+pub static CODES: &[Code] = &{
+    use {host::HOST, network::NETWORK, site::BUNDLE, site::SITE};
+
+    let mut all = [BASE; BUNDLE.len() + HOST.len() + NETWORK.len() + SITE.len()];
+    append(append(append(append(&mut all, BUNDLE), HOST), NETWORK), SITE);
+    all
+};
+
+/// Copies `codes` to the start of `room`, and returns the rest of it.
+const fn append<'a>(room: &'a mut [Code], codes: &[Code]) -> &'a mut [Code] {
+    let (start, rest) = room.split_at_mut(codes.len());
+    start.copy_from_slice(codes);
+    rest
+}
 
 /// Whom a check concerns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -102,7 +118,7 @@ impl Code {
 pub fn page() -> String {
     let mut out = String::from(
         "# Findings of preflight\n\n\
-         Generated from the table in `consensus/model/src/preflight/codes/table.rs`: `QB_BLESS=1 cargo test -p qb-model page`. \
+         Generated from the tables in `consensus/model/src/preflight/codes/`: `QB_BLESS=1 cargo test -p qb-model page`. \
          `qb preflight explain CODE` prints the same.\n\n\
          | code | | what |\n|---|---|---|\n",
     );
