@@ -1,11 +1,13 @@
 //! Who may append to a fleet's log, and who may read what.
 
-use qb_model::Millis;
 use qb_model::action::{FleetLimits, KeyClass, NewKey, Recovery, Role};
 use qb_model::charter::CharterRelay;
 use qb_model::envelope::Envelope;
 use qb_model::fleet::bootstrap::Bootstrap;
 use qb_model::fleet::entry::{Body, Change, ListedSite};
+use qb_model::fleet::selector::Selector;
+use qb_model::fleet::step::{Order, Step};
+use qb_model::{Digest, Millis};
 use qb_portal::access::Who;
 use qb_portal::router::ROUTES;
 use qb_portal::view::{FleetPendingView, FleetProofView, FleetReportsView, IntentState, MetricsTokenView};
@@ -50,6 +52,29 @@ async fn an_old_entry_repairs_a_log_unless_it_backdates_recovery_keys() {
             fleet.log.next("mira".parse().unwrap(), Millis(at), body).sign(&[&key(PEOPLE, signer)]).unwrap();
         assert_eq!(fleet.send(&entry, None).await.status, status, "{what}");
     }
+}
+
+#[tokio::test]
+async fn a_new_order_lacks_its_parts_only_if_an_owner_sends_it_for_somebody_else() {
+    let world = World::new().await;
+    let mut fleet = fleet_at(&world).await;
+    fleet.append(add_person("sam", SAM, Role::Operator, "")).await;
+    let sam = Client::stranger(&world.authority).logged_in(&world.url, PEOPLE, SAM).await;
+    let steps = vec![Step::StopUpgrade { cluster: Some("main".parse().unwrap()) }];
+    let order = Order::new(Selector::all(), Millis(now() + 86_400_000), steps);
+    let order = Body::Order(Box::new(Order { parts: Some(Digest([5; 32])), ..order }));
+    let by_mira = fleet.sign(order.clone());
+    let by_sam = fleet.log.next("sam".parse().unwrap(), Millis(now()), order);
+    let by_sam = by_sam.sign(&[&key(PEOPLE, SAM)]).unwrap();
+    for (what, sender, entry) in [
+        ("an owner's own", &fleet.mira, &by_mira),
+        ("an operator's own", &sam, &by_sam),
+        ("an owner's, sent by an operator", &sam, &by_mira),
+    ] {
+        let got = sender.post(fleet.path("log"), request(entry, None)).await;
+        assert!(got.text().contains("parts are missing"), "{what}: {}", got.text());
+    }
+    fleet.append_signed(&by_sam, None).await;
 }
 
 #[tokio::test]

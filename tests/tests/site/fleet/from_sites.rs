@@ -3,6 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use qb_model::attest::{Attestation, verify};
 use qb_model::charter::Charter;
+use qb_tests::releases;
 use qb_tests::wait::eventually;
 
 use super::{Fleet, SOON};
@@ -131,6 +132,52 @@ fn a_restored_relay_gets_what_only_the_sites_have() {
             qb fleet leave lyon -y --confirm acme/lyon",
         )?;
         fleet.soon("test -z \"$(ls lyon/node-1/fleet-log)\"")
+    });
+}
+
+#[test]
+fn a_backup_from_before_the_sites_checkpoint_gives_way_to_their_copies() {
+    Fleet::test(168, |fleet| {
+        fleet.join_and_note("lyon", 1)?;
+        fleet.add_pipeline()?;
+        fleet.relay.kill();
+        fleet.shell("cp -a relay backup")?;
+        fleet.relay.start()?;
+        fleet.on_computers("new runner ci")?;
+        fleet.deploy_versions("runner", 0..640)?;
+        fleet.await_copy("lyon", "runner")?;
+        fleet.shell("qb fleet show")?;
+        fleet.soon("test $(cat lyon/node-1/fleet-log/*.jsonl | wc -l) -lt 250")?;
+        fleet.await_copy("lyon", "runner")?;
+
+        fleet.relay.kill();
+        fleet.shell("rm -r relay runner fleets; mv backup relay")?;
+        fleet.relay.start()?;
+        let repair = format!(r#"at bare {REPAIR} --from "$(cat lyon.id)" -y"#);
+        eventually(SOON, "the repair names the way out", || {
+            fleet.on_computers(&format!("fails 3 'qb-relay fleet remove .* --force' {repair}"))
+        })?;
+        fleet.on_computers(&format!(
+            r#"{} fleet remove --force --state relay -- "$(cat id)"
+            fails 0 'from 1 of 1 site' {repair}
+            new next ci; fails 0 'confirmed by 1 site' at next node label node-1 a=b --all-sites -y --wait=60s"#,
+            fleet.relay.program.display()
+        ))
+    });
+}
+
+#[test]
+fn a_relay_of_the_previous_release_gets_the_log_of_this_computer() {
+    let Some(release) = releases::previous().unwrap().filter(|it| it.feature_level() >= 3) else { return };
+    Fleet::test(169, |fleet| {
+        fleet.add_pipeline()?;
+        fleet.relay.program.clone_from(&release.binaries.relay);
+        fleet.lose_database()?;
+        fleet.rejoin("acme", "acme")?;
+        fleet.on_computers(
+            "fails 0 'up to entry 1' qb fleet repair
+            new runner ci; at runner fleet admin list -o name | grep -x ci",
+        )
     });
 }
 

@@ -176,7 +176,7 @@ async fn join(
             "The site has entries that the relay's log lacks, which may be removals of people.",
         )
         .remedy(format!(
-            "on a computer that has them: qb fleet repair\nto give them up: qb fleet join {name} --again"
+            "if nobody has signed since the relay lost them: qb fleet repair\nto give them up: qb fleet join {name} --again"
         )));
     }
     // The site would keep such entries, since it cannot distinguish them from those that were appended after this command.
@@ -186,7 +186,7 @@ async fn join(
     if is_ahead {
         let name = &session.site.name;
         return Err(CliError::refused("The site has changes of people beyond the end of the relay's log.").remedy(format!(
-            "on a computer that has them: qb fleet repair\nor repeat those changes, then: qb fleet join {name} --again\nto give them up: qb fleet leave {name}, then join"
+            "if nobody has signed since the relay lost them: qb fleet repair\nor repeat those changes, then: qb fleet join {name} --again\nto give them up: qb fleet leave {name}, then join"
         )));
     }
     if old.is_none() || has_diverged {

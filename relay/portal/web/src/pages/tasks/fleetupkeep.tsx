@@ -91,7 +91,7 @@ function AtTerminal({ snapshot: { log }, sites, refresh }: Fleet) {
       <Section title="Recovery keys"><FleetRecovery log={log} refresh={refresh} /></Section>
       <Heading>Repair the log</Heading>
       <section class="card pad">
-        <p class="muted bottom">If the relay was restored from a backup, this sends it the signed entries that it lost and that this computer has.</p>
+        <p class="muted bottom">If the relay was restored from a backup, this sends it the signed entries that it lost and that this computer or a site has.</p>
         <TaskButton task={repair} look="" request={{ run: { repair: { fleet: log.id } } }}>Repair the log</TaskButton>
         <Progress task={repair} done={null} />
       </section>

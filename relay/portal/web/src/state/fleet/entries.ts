@@ -129,7 +129,7 @@ export async function checkJoined(log: FleetLog, trust: Trust, history: { charte
   const joined = intents.flatMap(({ payload }) => (JSON.parse(text(payload)).action as Partial<Actions>)['fleet.join'] ?? []).at(-1);
   if (joined && log.mayContain(joined.head.seq, joined.head.digest)) return;
   throw failure(
-    `${trust.name} has entries that the relay's log lacks, which may be removals of people. Repair the log on a computer that has them, or give them up by joining again.`,
+    `${trust.name} has entries that the relay's log lacks, which may be removals of people. If nobody has signed since the relay lost them, repair the log. Otherwise give them up by joining again.`,
     `${withFleet('qb fleet repair', log)}, or ${withFleet(`qb fleet join ${trust.name} --again`, log)}`,
   );
 }

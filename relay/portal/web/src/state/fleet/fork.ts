@@ -18,7 +18,7 @@ export class WouldFork extends ApiError {
   constructor(readonly log: FleetSnapshot['log'], readonly ahead: readonly Ahead[]) {
     super({
       type: 'would-fork', status: 0, title: 'Nothing was signed', remedy: withFleet('qb fleet repair', log),
-      detail: `The relay lacks entries of the fleet log that ${list(ahead.map(({ name }) => name))} received, so a new entry would fork the log. Repair the log on a computer that has them.`,
+      detail: `The relay lacks entries of the fleet log that ${list(ahead.map(({ name }) => name))} received, so a new entry would fork the log. A repair takes them from the sites.`,
     });
   }
 }
