@@ -4,8 +4,7 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
-use qb_model::action::Role;
-use qb_model::trust::{Signatory, TrustState};
+use qb_model::trust::TrustState;
 use qb_model::{Digest, Millis, Name, PublicKey};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -26,20 +25,17 @@ impl Claim {
     /// Whether the site with this trust belongs into the claim's org at the relay with the key `relay`. Outside a fleet,
     /// the caller must also check that the key is the site's own, since any site can list any key.
     pub(crate) fn covers(&self, site: &TrustState, relay: &PublicKey, now: Millis) -> bool {
-        let is_owner = |who: Signatory| who.role == Role::Owner && who.class.is_full();
         let Some(trusted) = site.relays().get(relay) else { return false };
         let is_for_org = trusted.org.as_ref().map(|org| *org == self.org);
         match site.fleet() {
             // A site from a template names no org.
             Some(fleet) if self.fleet == Some(fleet.fleet) => {
                 is_for_org != Some(false)
-                    && fleet
-                        .active()
-                        .and_then(|people| people.signatory(&self.key, now))
-                        .is_some_and(is_owner)
+                    && fleet.active().is_some_and(|people| people.is_full_owner(&self.key, now))
             }
             None if self.fleet.is_none() => {
-                is_for_org == Some(true) && site.signatory(&self.key, now).is_some_and(is_owner)
+                is_for_org == Some(true)
+                    && site.signatory(&self.key, now).is_some_and(|who| who.is_full_owner())
             }
             _ => false,
         }

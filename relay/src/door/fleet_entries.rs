@@ -9,7 +9,6 @@ use qb_model::action::Role;
 use qb_model::fleet::entry::{Body, Change, FleetError, SignedEntry};
 use qb_model::fleet::log::FleetLog;
 use qb_model::fleet::parts::Parts;
-use qb_model::key::KeyId;
 use qb_model::limits::ISSUED_AHEAD_MS;
 use qb_model::{Digest, Millis, Name, PublicKey};
 use qb_portal::Answer;
@@ -96,7 +95,7 @@ pub(super) async fn append(
     log.check_new(entry.as_bytes(), at).map_err(|why| refusal(&why))?;
     check_not_moved(relay, &log, &signed)?;
     let is_owner = log.people().signatory(&by, Millis(now())).is_some_and(|who| who.role == Role::Owner);
-    if is_repair && !is_owner && has_expired_signer(&log, &signed) {
+    if is_repair && !is_owner && log.people().has_expired_signer(&signed, Millis(now())) {
         let detail = "The entry is old, and a key that signed it has expired since.";
         return Err(Problem::refused(
             code::FLEET_ENTRY,
@@ -105,11 +104,7 @@ pub(super) async fn append(
         ));
     }
     // Sites wait for missing parts, so only an owner may leave them out, of an entry that is old or that others have signed.
-    let is_own = signed
-        .envelope()
-        .signatures()
-        .iter()
-        .any(|line| line.keyid.parse::<KeyId>().is_ok_and(|id| id.key == by));
+    let is_own = signed.envelope().key_ids().any(|id| id.key == by);
     if parts.is_none() && !(is_owner && (is_repair || !is_own)) {
         require_parts(relay, fleet, &signed).await?;
     }
@@ -190,14 +185,6 @@ fn is_repair(relay: &Relay, fleet: &LiveFleet, signed: &SignedEntry) -> bool {
         } += 1;
     }
     with > 0 && with >= without
-}
-
-/// Whether a key that counts at an entry's time has expired by now. Its holder may have backdated the entry.
-fn has_expired_signer(log: &FleetLog, signed: &SignedEntry) -> bool {
-    let is_valid = |id: &KeyId, at: Millis| log.people().signatory(&id.key, at).is_some();
-    let mut signers =
-        signed.envelope().signatures().iter().filter_map(|line| line.keyid.parse::<KeyId>().ok());
-    signers.any(|id| is_valid(&id, signed.entry().issued_ms) && !is_valid(&id, Millis(now())))
 }
 
 fn wrong_parts() -> Problem {

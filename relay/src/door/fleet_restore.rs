@@ -6,7 +6,7 @@
 
 use std::net::IpAddr;
 
-use qb_model::action::{FleetHead, Role};
+use qb_model::action::FleetHead;
 use qb_model::document::{self, Login};
 use qb_model::envelope::Envelope;
 use qb_model::fleet::checkpoint::SignedCheckpoint;
@@ -126,8 +126,8 @@ pub(super) async fn restore(
             .partial
             .as_ref()
             .map_or_else(|| log.complete_from() == 0, |partial| partial.checkpoint.is_some());
-    let (who, seq) = (log.people().signatory(&key, Millis(now)), log.head().seq);
-    if is_complete && !who.is_some_and(|who| who.role == Role::Owner && who.class.is_full()) {
+    let seq = log.head().seq;
+    if is_complete && !log.people().is_full_owner(&key, Millis(now)) {
         return Err(refused(
             "Only an owner of all sites may restore a fleet, and not with a browser's or pipeline's key.",
             "ask an owner to run the command",

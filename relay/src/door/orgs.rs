@@ -71,8 +71,7 @@ fn is_key_of_fleet(log: &FleetLog, org: &OrgRow, key: &PublicKey) -> bool {
                 Body::People(Change::KeyAdd { key: new, .. }) => new.key == *key,
                 _ => false,
             };
-            let mut signers =
-                signed.envelope().signatures().iter().filter_map(|line| line.keyid.parse::<KeyId>().ok());
+            let mut signers = signed.envelope().key_ids();
             signers.any(|id| id.key == *key || (adds_key && org.role_of(&id.key) == Some(OrgRole::Owner)))
         })
 }

@@ -10,11 +10,10 @@ use std::time::Instant;
 use axum::extract::Request;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Limited};
-use qb_model::action::{Action, Role};
+use qb_model::action::Action;
 use qb_model::envelope::Envelope;
 use qb_model::intent::Expect;
 use qb_model::judge::{Verified, verify_logged};
-use qb_model::key::KeyId;
 use qb_model::trust::TrustEntry;
 use qb_model::{Millis, Name, PublicKey, SiteId};
 use qb_portal::Answer;
@@ -142,7 +141,7 @@ fn authorize(
             "sign a new one: qb relay register",
         ));
     }
-    let owners = verified.signers().iter().filter(|s| s.role == Role::Owner && s.class.is_full());
+    let owners = verified.signers().iter().filter(|s| s.is_full_owner());
     Ok((org.clone(), owners.map(|s| s.key).collect()))
 }
 
@@ -251,9 +250,7 @@ async fn keep(relay: &Arc<Relay>, checked: Checked, from: Option<IpAddr>) -> Ans
 fn signers_of(entries: &[TrustEntry]) -> BTreeSet<PublicKey> {
     let mut keys = BTreeSet::new();
     for envelope in entries.iter().filter_map(|entry| Envelope::parse(&entry.envelope).ok()) {
-        keys.extend(
-            envelope.signatures().iter().filter_map(|line| line.keyid.parse::<KeyId>().ok()).map(|id| id.key),
-        );
+        keys.extend(envelope.key_ids().map(|id| id.key));
     }
     keys
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use qb_link::fleet::{CopyPiece, CopyPosition};
-use qb_model::action::{FleetHead, Role};
+use qb_model::action::FleetHead;
 use qb_model::fleet::checkpoint::SignedCheckpoint;
 use qb_model::fleet::log::FleetLog;
 use qb_model::{Millis, PublicKey};
@@ -57,12 +57,6 @@ impl Default for Copies {
     }
 }
 
-fn is_owner(log: &FleetLog, key: &PublicKey) -> bool {
-    log.people()
-        .signatory(key, Millis(now()))
-        .is_some_and(|who| who.role == Role::Owner && who.class.is_full())
-}
-
 /// The numbers of the entries that continue a copy, up to `head`. None if the `newest` should replace it: its checkpoint no longer
 /// counts, or that saves about half of it.
 fn continuation(
@@ -104,7 +98,8 @@ impl LiveFleet {
             return Ok(newest.base.clone());
         }
         let mut base = None;
-        for (key, _) in store.checkpoints(self.id).await?.into_iter().filter(|(key, _)| is_owner(log, key)) {
+        let signers = store.checkpoints(self.id).await?.into_iter().map(|(key, _)| key);
+        for key in signers.filter(|key| log.people().is_full_owner(key, Millis(now()))) {
             let Some((envelope, numbers)) = store.checkpoint(self.id, key).await? else { continue };
             let Ok(signed) = SignedCheckpoint::parse(&envelope) else { continue };
             // With its own key as the reader, this checks that the signer was an owner then, too.
@@ -152,7 +147,7 @@ pub(super) struct Copying {
     position: Option<CopyPosition>,
     failures: u8,
     paused_until: Option<Instant>,
-    /// Whether the last piece had to wait for those of other sites.
+    /// Whether the last piece has to be tried again soon: it waits for those of other sites, or could not be read.
     pub(super) is_waiting: bool,
 }
 
@@ -168,7 +163,22 @@ impl Copying {
     }
 
     /// What the copy of a site that is at `head` lacks. A long way to go needs a place among the fills, which is put into `fill`.
+    ///
+    /// An error of the database only delays the copy: orders must still reach the site.
     pub(super) async fn next_piece(
+        &mut self,
+        from: (&Store, &LiveFleet),
+        (site, head): (&LiveSite, &FleetHead),
+        fill: &mut Option<OwnedSemaphorePermit>,
+    ) -> Option<CopyPiece> {
+        self.read_piece(from, head, fill).await.unwrap_or_else(|error| {
+            self.is_waiting = true;
+            tracing::warn!(site = %site.name, "cannot read the fleet's log for the site's copy of it: {error}");
+            None
+        })
+    }
+
+    async fn read_piece(
         &mut self,
         (store, fleet): (&Store, &LiveFleet),
         head: &FleetHead,
@@ -179,10 +189,11 @@ impl Copying {
         let may_write = log.contains(head) && self.paused_until.is_none_or(|until| until <= Instant::now());
         let Some(copy) = self.position.filter(|_| may_write) else { return Ok(None) };
         let (newest, end) = (fleet.newest_base(store, &log).await?, log.head().seq);
+        let is_owner = |key: &PublicKey| log.people().is_full_owner(key, Millis(now()));
         let mut choices = Vec::new();
         if let Some(last) = &copy.last
             && fleet.has_entry(store, &log, last).await?
-            && let Some(numbers) = continuation(&copy, newest.as_deref(), end, |key| is_owner(&log, key))
+            && let Some(numbers) = continuation(&copy, newest.as_deref(), end, is_owner)
         {
             if numbers.is_empty() {
                 return Ok(None);

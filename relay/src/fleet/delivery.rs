@@ -187,7 +187,9 @@ impl Delivery {
             };
             let piece = match self.want.as_ref().filter(|want| member_of.is_some() && want.fleet == fleet.id)
             {
-                Some(want) => self.copying.next_piece((&relay.store, &fleet), &want.head, &mut fill).await?,
+                Some(want) => {
+                    self.copying.next_piece((&relay.store, &fleet), (site, &want.head), &mut fill).await
+                }
                 None => None,
             };
             let (has_offer, reaches) = (offer.is_some(), piece.as_ref().map(|piece| piece.reaches));

@@ -86,8 +86,7 @@ impl LiveFleet {
         let mut later = log.entries().iter().rev().take_while(|signed| signed.entry().seq > has);
         later.any(|signed| {
             let entry = signed.entry();
-            let mut signers =
-                signed.envelope().signatures().iter().filter_map(|line| line.keyid.parse::<KeyId>().ok());
+            let mut signers = signed.envelope().key_ids();
             restored.since(entry.issued_ms) > ISSUED_AHEAD_MS
                 && entry.body.is_people()
                 && (matches!(entry.body, Body::Recover { .. } | Body::People(Change::Recovery { .. }))

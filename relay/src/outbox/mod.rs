@@ -20,7 +20,6 @@ use qb_model::action::Action;
 use qb_model::envelope::Envelope;
 use qb_model::intent::Intent;
 use qb_model::judge::verify_author;
-use qb_model::key::KeyId;
 use qb_model::{Digest, Millis, PublicKey};
 use qb_portal::paths;
 use qb_portal::view::{IntentState, IntentView, Problem};
@@ -338,7 +337,7 @@ fn is_revoked_by_fleet(relay: &Relay, site: &LiveSite, envelope: &[u8]) -> bool 
         return false;
     }
     let Ok(envelope) = Envelope::parse(envelope) else { return false };
-    let keys = envelope.signatures().iter().filter_map(|line| line.keyid.parse::<KeyId>().ok());
+    let keys = envelope.key_ids();
     keys.filter_map(|id| site.signatory(&id.key)).any(|who| relay.fleets.has_revoked(site, &who, who.role))
 }
 

@@ -8,7 +8,6 @@ use qb_model::envelope::Envelope;
 use qb_model::fields::ObjectId;
 use qb_model::intent::Intent;
 use qb_model::judge::verify_authority;
-use qb_model::key::KeyId;
 use qb_model::trust::{TrustState, revocation};
 use qb_model::{Digest, Millis, Name, PublicKey};
 
@@ -50,7 +49,7 @@ impl Waiting {
     pub(super) fn read(bytes: &[u8], trust: &TrustState, now: Millis) -> Option<Self> {
         let envelope = Envelope::parse(bytes).ok()?;
         let Intent { by, action, .. } = Intent::parse(envelope.payload()).ok()?;
-        let keys = envelope.signatures().iter().filter_map(|line| line.keyid.parse::<KeyId>().ok());
+        let keys = envelope.key_ids();
         let objects = match action.base() {
             Action::TokenMint { token, .. } | Action::TokenRevoke { token } => vec![token.to_string()],
             Action::NodeAuthorize { nodes } => nodes.iter().map(|named| named.node.to_string()).collect(),

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use qb_model::fleet::checkpoint::{SignedCheckpoint, Voucher};
 use qb_model::fleet::entry::{FleetError, SignedEntry};
 use qb_model::fleet::log::FleetLog;
-use qb_model::key::KeyId;
 use qb_model::{Digest, Name, PublicKey, SiteId};
 use qb_portal::paths;
 use qb_portal::view::FleetCopyView;
@@ -105,7 +104,7 @@ impl SiteCopy {
         let author = |signed: &SignedEntry| signed.entry().by.clone();
         let expired = entries[first_new..]
             .iter()
-            .filter(|signed| has_expired_signer(&log, signed))
+            .filter(|signed| log.people().has_expired_signer(signed, now()))
             .map(author)
             .collect();
         Ok(Self { authors: entries[first_new..].iter().map(author).collect(), expired, log, archived, basis })
@@ -123,11 +122,4 @@ impl SiteCopy {
         }
         Ok(self.log)
     }
-}
-
-fn has_expired_signer(log: &FleetLog, signed: &SignedEntry) -> bool {
-    let is_valid = |id: &KeyId, at| log.people().signatory(&id.key, at).is_some();
-    let mut signers =
-        signed.envelope().signatures().iter().filter_map(|line| line.keyid.parse::<KeyId>().ok());
-    signers.any(|id| is_valid(&id, signed.entry().issued_ms) && !is_valid(&id, now()))
 }

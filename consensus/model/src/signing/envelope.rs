@@ -290,6 +290,11 @@ impl Envelope {
         &self.signatures
     }
 
+    /// The keys that its signatures name. None of them is verified; ids that cannot be read are left out.
+    pub fn key_ids(&self) -> impl Iterator<Item = KeyId> {
+        self.signatures().iter().filter_map(|line| line.keyid.parse().ok())
+    }
+
     /// SHA-256 over the PAE: signatures may be added without changing it.
     pub fn digest(&self) -> Digest {
         digest_of(self.purpose.media_type(), &self.payload)

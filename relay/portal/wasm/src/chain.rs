@@ -69,7 +69,7 @@ pub(crate) fn begin(call: &mut Call<'_>) -> Answer {
 
 /// The person who validly signed an envelope by single sign-on.
 pub(crate) fn login_in(envelope: &Envelope, trust: &TrustState, at: Millis) -> Option<Person> {
-    let mut ids = envelope.signatures().iter().filter_map(|line| line.keyid.parse::<KeyId>().ok());
+    let mut ids = envelope.key_ids();
     ids.find(|id| id.kind == KeyKind::Sso)?;
     trust.sso_person(&Credential::of(envelope)?, at).ok()
 }

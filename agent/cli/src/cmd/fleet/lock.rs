@@ -66,7 +66,7 @@ fn entries_of_others(log: &FleetLog, key: PublicKey) -> impl Iterator<Item = &Si
     entries.filter(move |signed| {
         // The relay could add lines that name any key, so only the entry's verified signatures count.
         let is_own = |id: KeyId| id.key == key && signed.is_signed_by(id);
-        !signed.envelope().signatures().iter().filter_map(|line| line.keyid.parse().ok()).any(is_own)
+        !signed.envelope().key_ids().any(is_own)
     })
 }
 

@@ -48,9 +48,7 @@ fn is_unknown(error: &CliError) -> bool {
 
 /// Whether a key may restore or move a fleet.
 pub(super) fn is_owner(log: &FleetLog, key: &Key) -> bool {
-    log.people()
-        .signatory(&key.public, now())
-        .is_some_and(|who| who.role == Role::Owner && who.class.is_full())
+    log.people().is_full_owner(&key.public, now())
 }
 
 /// The number of entries that the relay has.

@@ -10,7 +10,6 @@ use qb_model::envelope::Envelope;
 use qb_model::grant::{Access, AccessRecord, Granted};
 use qb_model::ids::Nonce16;
 use qb_model::judgement::shell::{Decision, Gate, Rules};
-use qb_model::key::KeyId;
 use qb_model::orders::shell::{Down, Event, Message, Refusal, Up};
 use qb_model::trust::TrustState;
 use tokio::net::UnixStream;
@@ -70,7 +69,7 @@ impl Exec {
             _ => None,
         });
         let envelope = Envelope::parse(&intent.envelope).map_err(failed)?;
-        let mut keys = envelope.signatures().iter().filter_map(|line| line.keyid.parse::<KeyId>().ok());
+        let mut keys = envelope.key_ids();
         let is_stolen = keys.any(|id| trust.is_compromised(&id.key));
         let policy = if is_stolen { Err("a compromised key signed it".to_owned()) } else { policy };
         let invalid = |why| {

@@ -23,6 +23,13 @@ pub struct Signatory {
     pub role: Role,
 }
 
+impl Signatory {
+    /// Whether it is an owner's key that signs all that an owner may: not one of a browser or a pipeline.
+    pub fn is_full_owner(&self) -> bool {
+        self.role == Role::Owner && self.class.is_full()
+    }
+}
+
 /// The power under which an intent acts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Authority {

@@ -21,7 +21,6 @@ use crate::orders::charter::Charter;
 use crate::orders::document::TrustRecover;
 use crate::orders::outcome::{Reason, refuse};
 use crate::signing::envelope::Envelope;
-use crate::signing::key::KeyId;
 
 /// Separates the hashes of summaries from all others.
 const SUMMARY_DOMAIN: &[u8] = b"qb/trust-summary/1\0";
@@ -60,7 +59,7 @@ fn hash(summary: &[u8]) -> Digest {
 /// The keys that an envelope's signatures name.
 pub(crate) fn signing_keys(envelope: &[u8]) -> Vec<PublicKey> {
     let Ok(envelope) = Envelope::parse(envelope) else { return Vec::new() };
-    envelope.signatures().iter().filter_map(|line| Some(line.keyid.parse::<KeyId>().ok()?.key)).collect()
+    envelope.key_ids().map(|id| id.key).collect()
 }
 
 /// The admin whom a change is about, and the keys that it adds.

@@ -280,6 +280,20 @@ impl People {
         self.members.signatory(key, now).map(|who| self.members.with_present_class(who))
     }
 
+    /// Whether a key is a [full owner](Signatory::is_full_owner) of all sites at this time.
+    pub fn is_full_owner(&self, key: &PublicKey, now: Millis) -> bool {
+        self.signatory(key, now).is_some_and(|who| who.is_full_owner())
+    }
+
+    /// Whether a key that counts at an entry's time has expired by `now`. Its holder may have backdated the entry.
+    pub fn has_expired_signer(&self, signed: &SignedEntry, now: Millis) -> bool {
+        let is_valid = |key, at| self.signatory(&key, at).is_some();
+        signed
+            .envelope()
+            .key_ids()
+            .any(|id| is_valid(id.key, signed.entry().issued_ms) && !is_valid(id.key, now))
+    }
+
     fn kind_of(&self, key: &PublicKey, now: Millis) -> Option<KeyKind> {
         self.signatory(key, now).map(|who| KeyKind::of(who.class))
     }

@@ -44,7 +44,6 @@ use crate::orders::intent::ObjectRef;
 use crate::orders::sentence::NodeNames;
 use crate::signing::dsse::Purpose;
 use crate::signing::envelope::Envelope;
-use crate::signing::key::KeyId;
 
 /// A site as its signed documents describe it, at one head of its audit chain.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -140,8 +139,7 @@ impl VerifiedSite {
             if envelope.purpose() == Purpose::FleetEntry && seen.applied_at(&envelope.digest()).is_some() {
                 return false;
             }
-            let mut signers =
-                envelope.signatures().iter().filter_map(|line| line.keyid.parse::<KeyId>().ok());
+            let mut signers = envelope.key_ids();
             signers.any(|id| {
                 seen.key_use(&id.key) == Some(KeyUse::Admin)
                     && !seen.admins().values().any(|admin| admin.keys.contains_key(&id.key))

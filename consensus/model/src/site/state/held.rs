@@ -14,7 +14,6 @@ use crate::orders::action::{Action, Standing};
 use crate::orders::fields::{self, ObjectId, WHOLE};
 use crate::orders::outcome::Outcome;
 use crate::signing::envelope::Envelope;
-use crate::signing::key::KeyId;
 use crate::site::assignment::Citation;
 
 /// What one intent of a compromised key changed in one object, and nobody has changed or released since.
@@ -112,8 +111,7 @@ impl SiteState {
             if is_options {
                 changed.extend(fields::changed(Some(&older), &newer));
                 let envelope = Envelope::parse(&record.body).ok()?;
-                let mut keys =
-                    envelope.signatures().iter().filter_map(|line| line.keyid.parse::<KeyId>().ok());
+                let mut keys = envelope.key_ids();
                 if !keys.any(|id| self.trust.is_compromised(&id.key)) {
                     return Some(changed);
                 }

@@ -17,7 +17,6 @@ use crate::orders::intent::{Intent, ObjectRef};
 use crate::orders::outcome::{Outcome, Reason, refuse};
 use crate::signing::envelope::Envelope;
 use crate::signing::envelope::needs_level_4;
-use crate::signing::key::KeyId;
 use crate::site::assignment::Citation;
 use crate::site::command::Found;
 
@@ -310,8 +309,7 @@ impl SiteState {
         let open = |live: &LiveIntent| live.finished.is_none() || lasting.contains(&live.cites.digest);
         for live in self.intents.values_mut().filter(|l| l.by == *admin && open(l)) {
             let Ok(envelope) = Envelope::parse(&live.envelope) else { continue };
-            let signers = envelope.signatures().iter().filter_map(|s| s.keyid.parse::<KeyId>().ok());
-            live.held |= signers.into_iter().any(|id| keys.contains(&id.key));
+            live.held |= envelope.key_ids().any(|id| keys.contains(&id.key));
         }
     }
 }

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use qb_model::fleet::log::OrderState;
 use qb_model::fleet::report::{OrderProgress, SiteReport};
 use qb_model::fleet::step::Step;
-use qb_model::key::KeyId;
 use qb_model::{Name, SiteId};
 
 use super::plan::comparable;
@@ -34,8 +33,7 @@ pub(super) async fn find(
         let is_own =
             entry.order().is_some_and(|it| it.series.as_ref() == Some(series) && it.expires_ms > now());
         // Sites skip an order whose key was revoked, or whose author has left.
-        let signers =
-            entry.envelope().signatures().iter().filter_map(|line| line.keyid.parse::<KeyId>().ok());
+        let signers = entry.envelope().key_ids();
         let mut people = signers.filter_map(|id| fleet.log.people().signatory(&id.key, now()));
         if !is_own
             || !people.any(|who| who.admin == entry.entry().by)
