@@ -27,7 +27,7 @@ from suite_results import FAILED, INCOMPLETE, INTERRUPTED, PASSED, SKIPPED, STAT
 
 # Variables that reach every suite: they say where things lie and how they are built, not what is tested.
 OF_THE_MACHINE = ("QB_LAB_CACHE", "QB_LAB_DIR", "QB_LAB_MIRROR", "QB_LAB_SAVE", "QB_PACKAGES_FROM")
-# Lines of its log that a failed suite shows. CI keeps no other record.
+# Lines of its log that a failed or interrupted suite shows. CI keeps no other record.
 TAIL = 400 if os.environ.get("CI") else 30
 
 
@@ -99,7 +99,8 @@ class Run:
         result = verdicts.judge(result, None if self.is_interrupted else code, verdicts.current_tree())
         if (first := self.first_runs.get(suite.name)) and first.seconds > seconds:
             result = dataclasses.replace(result, begun=first.begun, seconds=first.seconds)
-        if result.verdict == FAILED:
+        # CI's time limit interrupts a suite, and only the log tells a slow one from one that hangs.
+        if result.verdict in (FAILED, INTERRUPTED):
             print("\n".join(log.splitlines()[-TAIL:]))
         self.record(suite, result, result.verdict)
 
