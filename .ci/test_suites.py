@@ -29,7 +29,7 @@ first:
     @if [ -e target/edit ]; then echo edited >>file; fi
 second:
     @echo second >>target/ran
-    @if [ -p target/waits ]; then echo >target/waits; exec sleep 600; fi
+    @if [ -p target/waits ]; then echo it got so far; echo >target/waits; exec sleep 600; fi
     @if [ -e target/fails ]; then echo it broke; exit 1; fi
 third:
     @echo third >>target/ran
@@ -165,7 +165,9 @@ class Runs(Project):
         # This is what a killed run leaves, too.
         self.assertIn("second interrupted", self.ends(self.start("--table"), 1, ""))
         process.send_signal(signal.SIGTERM)
-        self.assertIn(f"second interrupted {self.commit}\nthird not run", self.ends(process, 130, ""))
+        output = self.ends(process, 130, "")
+        self.assertIn(f"second interrupted {self.commit}\nthird not run", output)
+        self.assertIn("it got so far", output)
         self.ends(self.start(), 0, "second third")
 
     def test_an_interruption_removes_the_laboratories_that_it_made_and_nobody_holds(self) -> None:
