@@ -3,8 +3,6 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
-use futures::StreamExt as _;
 use qb_model::chain::AuditRecord;
 use qb_model::limits::{DAY_MS, HOUR_MS};
 use qb_model::{Digest, Name, backup};
@@ -133,15 +131,10 @@ pub(crate) async fn read(store: &Store, site: &LiveSite, known_log: Option<Diges
     let path = paths::without_log(&paths::state(&site.id().to_string()), known_log);
     match request::download(site, path, backup::MAX_BYTES).await {
         Err(problem) if is_unavailable(&problem) => {
-            store.signed_state(site.id()).await?.map(upload).ok_or(problem)
+            store.signed_state(site.id()).await?.map(Upload::of).ok_or(problem)
         }
         answer => answer,
     }
-}
-
-/// A file that is in memory.
-pub(crate) fn upload(bytes: Vec<u8>) -> Upload {
-    Upload { length: Some(bytes.len() as u64), body: futures::stream::iter([Ok(Bytes::from(bytes))]).boxed() }
 }
 
 #[cfg(test)]

@@ -98,6 +98,10 @@ impl Site for AgentSite {
         super::fleet_sync::copy(&self.with, offset).await
     }
 
+    async fn fleet_bundle(&self, digest: qb_model::Digest, offset: u64) -> Answer<Upload> {
+        bundles::push::send_of_fleet(&self.with.bundles, &digest, offset).await
+    }
+
     async fn sites(&self) -> Answer<Vec<SiteView>> {
         Ok(vec![self.site().await?])
     }
@@ -196,7 +200,7 @@ impl Site for AgentSite {
     }
 
     async fn bundle_file(&self, digest: qb_model::Digest) -> Answer<Upload> {
-        bundles::push::send(&self.with.bundles, &digest).await
+        bundles::push::send(&self.with.bundles, &digest, 0).await
     }
 
     async fn head(&self) -> Answer<Head> {
@@ -214,11 +218,11 @@ impl Site for AgentSite {
     }
 
     async fn backup(&self) -> Answer<Upload> {
-        Ok(signed_state::upload(epochs::backup(&self.with.epochs).await?))
+        Ok(Upload::of(epochs::backup(&self.with.epochs).await?))
     }
 
     async fn state(&self, known_log: Option<qb_model::Digest>) -> Answer<Upload> {
-        signed_state::for_reader(&self.with, known_log).await.map(signed_state::upload)
+        signed_state::for_reader(&self.with, known_log).await.map(Upload::of)
     }
 
     async fn recovery(&self) -> Answer<RecoveryView> {

@@ -57,6 +57,7 @@ use crate::{bundle_pieces, fleet_bundles, openapi_payloads, routes, view};
         fleet_bundles::put,
         fleet_bundles::remove,
         fleets::fleet_copy,
+        fleets::fleet_bundle,
         fleets::sync_fleet,
         reads::sites,
         reads::site,

@@ -102,6 +102,11 @@ pub fn fleet_copy(site: &str, offset: u64) -> String {
     format!("{}/log?offset={offset}", fleet_sync(site))
 }
 
+/// The file of a bundle that a site has from its fleet, from `offset` bytes on.
+pub fn fleet_bundle_at_site(site: &str, digest: &str, offset: u64) -> String {
+    format!("{}/bundles/{digest}?offset={offset}", fleet_sync(site))
+}
+
 /// The fleets of the session's key; POST creates one.
 pub const FLEETS: &str = "/v1/fleets";
 

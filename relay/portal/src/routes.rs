@@ -116,5 +116,6 @@ table! {
     post "/v1/fleets/{fleet}/bundles/{digest}" => fleet_bundles::put, Fleet(Operator), Door;
     delete "/v1/fleets/{fleet}/bundles/{digest}" => fleet_bundles::remove, Fleet(Operator), Door;
     get "/v1/sites/{site}/fleet/log" => fleets::fleet_copy, Admin(Operator, NotBrowser), Link;
+    get "/v1/sites/{site}/fleet/bundles/{digest}" => fleets::fleet_bundle, Admin(Operator, NotBrowser), Link;
     post "/v1/sites/{site}/fleet" => fleets::sync_fleet, Admin(Owner, Full), Link;
 }

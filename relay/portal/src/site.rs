@@ -35,6 +35,14 @@ pub struct Upload {
     pub body: BoxStream<'static, Answer<Bytes>>,
 }
 
+impl Upload {
+    /// A file that is in memory.
+    pub fn of(bytes: impl Into<Bytes>) -> Self {
+        let bytes: Bytes = bytes.into();
+        Self { length: Some(bytes.len() as u64), body: Box::pin(futures::stream::iter([Ok(bytes)])) }
+    }
+}
+
 impl std::fmt::Debug for Upload {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Upload({:?})", self.length)
@@ -172,6 +180,10 @@ pub trait Site: Send + Sync + 'static {
     /// A page of the site's copy of its fleet's log. `offset` is 0, or comes from the page before.
     async fn fleet_copy(&self, _offset: u64) -> Answer<crate::view::FleetCopyView> {
         Err(unsupported("Cannot read the copy of the fleet's log"))
+    }
+    /// The file of a bundle that the site uses by an order of its fleet, from `offset` bytes on.
+    async fn fleet_bundle(&self, _digest: Digest, _offset: u64) -> Answer<Upload> {
+        Err(unsupported("Cannot read a bundle of the fleet"))
     }
     /// The file of a bundle that is stored at this door.
     async fn bundle_file(&self, digest: Digest) -> Answer<Upload> {

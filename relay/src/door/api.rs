@@ -260,13 +260,9 @@ impl Site for RelayDoor {
         let file = crate::state_copy::read(&self.relay.store, site, known_log).await?;
         if file.length.is_some_and(|length| length <= ANSWER_BYTES as u64) {
             // A slow client then holds no stream of the link.
-            return Ok(crate::state_copy::upload(request::collect(file, ANSWER_BYTES).await?));
+            return Ok(Upload::of(request::collect(file, ANSWER_BYTES).await?));
         }
-        let slot = quota::download(&self.relay, site)?;
-        let body = file.body.inspect(move |_| {
-            let _held = &slot;
-        });
-        Ok(Upload { length: file.length, body: body.boxed() })
+        quota::count_download(&self.relay, site, file)
     }
 
     async fn tokens(&self) -> Answer<Vec<TokenView>> {
@@ -317,6 +313,13 @@ impl Site for RelayDoor {
         let site = self.site()?;
         request::fetch(site, LinkRequest::get(paths::fleet_copy(&site.id().to_string(), offset)), ASK_LONG)
             .await
+    }
+
+    async fn fleet_bundle(&self, digest: qb_model::Digest, offset: u64) -> Answer<Upload> {
+        let site = self.site()?;
+        let path = paths::fleet_bundle_at_site(&site.id().to_string(), &digest.to_string(), offset);
+        // It is passed on as it arrives, and `qb` stops at the size that the signed manifest names.
+        quota::count_download(&self.relay, site, request::download(site, path, usize::MAX).await?)
     }
 
     async fn volume_backups(&self) -> Answer<qb_portal::view::VolumeBackupsView> {

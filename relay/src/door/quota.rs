@@ -4,9 +4,10 @@
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use futures::StreamExt as _;
 use qb_model::{Digest, Name};
-use qb_portal::Answer;
 use qb_portal::view::Problem;
+use qb_portal::{Answer, Upload};
 
 use crate::counters::Limit;
 use crate::limiter::{Full, Rate, Slot, over_quota, too_many};
@@ -55,6 +56,15 @@ pub(super) fn download(relay: &Relay, site: &LiveSite) -> Answer<Slot<Name>> {
             over_quota(&org, "downloads", quota)
         }
     })
+}
+
+/// Counts a file among the downloads of the site's org until it is sent.
+pub(super) fn count_download(relay: &Relay, site: &LiveSite, file: Upload) -> Answer<Upload> {
+    let slot = download(relay, site)?;
+    let body = file.body.inspect(move |_| {
+        let _held = &slot;
+    });
+    Ok(Upload { length: file.length, body: body.boxed() })
 }
 
 /// The place of a tunnel among those of its key or person, and of its org.

@@ -1,19 +1,13 @@
 //! Serves the site's signed state to readers whose audit records are not enough to derive it.
 
 use bytes::Bytes;
-use futures::StreamExt as _;
 use qb_model::Digest;
-use qb_portal::site::{Answer, Upload};
+use qb_portal::site::Answer;
 use qb_portal::view::Problem;
 
 use crate::api::audit;
 use crate::api::services::Services;
 use crate::site::epochs;
-
-/// A response body of known length.
-pub(super) fn upload(bytes: Bytes) -> Upload {
-    Upload { length: Some(bytes.len() as u64), body: futures::stream::iter([Ok(bytes)]).boxed() }
-}
 
 /// The state of a backup, without the trust log if that is `known_log`.
 ///

@@ -1,6 +1,10 @@
 //! The bundles that a site's state names. Pure.
 
+use qb_model::Digest;
 use qb_model::basics::driver::capabilities;
+use qb_model::envelope::Envelope;
+use qb_model::fleet::step::Step;
+use qb_model::intent::Intent;
 use qb_model::state::SiteState;
 
 use crate::software::store::retention::{Named, User};
@@ -31,4 +35,24 @@ pub(super) fn references(site: &SiteState) -> Vec<Named> {
     let agents = site.agent_upgrade().filter(|upgrade| upgrade.rolling());
     all.extend(agents.map(|upgrade| Named { user: User::Agents, bundle: upgrade.bundle, large: false }));
     all
+}
+
+/// Whether an order of the fleet names a bundle, and is unfinished or still in effect.
+pub(super) fn is_of_fleet(site: &SiteState, bundle: Digest) -> bool {
+    let mut in_effect = Vec::from_iter(site.agent_upgrade().map(|upgrade| upgrade.cites));
+    for cluster in site.clusters().values() {
+        in_effect.push(cluster.installed);
+        in_effect.extend(cluster.upgrade.as_ref().map(|upgrade| upgrade.cites));
+        for (name, addon) in &cluster.addons {
+            in_effect.push(addon.cites);
+            in_effect.extend(site.ready_addon(&cluster.name, name));
+        }
+    }
+    let named_by_fleet = |intent: &Digest| {
+        let envelope =
+            Envelope::parse(&site.intents().get(intent)?.envelope).ok().filter(Envelope::is_derived)?;
+        Step::Do(Intent::parse(envelope.payload()).ok()?.action).bundle()
+    };
+    site.fleet_bundles().contains_key(&bundle)
+        || in_effect.iter().any(|cites| named_by_fleet(&cites.digest) == Some(bundle))
 }

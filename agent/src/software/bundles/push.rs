@@ -12,7 +12,7 @@ use qb_model::{Digest, PublicKey};
 use qb_portal::view::Problem;
 use qb_portal::{Answer, Upload};
 
-use super::publishers;
+use super::{in_use, publishers};
 use crate::software::bundles::Bundles;
 use crate::software::store::{BlobError, Blobs, Partial};
 
@@ -40,13 +40,28 @@ pub(crate) async fn receive(bundles: &Arc<Bundles>, mut upload: Upload) -> Answe
     Ok(digest)
 }
 
-/// Sends the file of a bundle in pieces.
+/// As [`send`], for a bundle that an order of the site's fleet has named. Only those may reach a relay: any other may never have
+/// passed through one.
+///
+/// # Errors
+/// No such order is in force, or as for [`send`].
+pub(crate) async fn send_of_fleet(bundles: &Arc<Bundles>, digest: &Digest, offset: u64) -> Answer<Upload> {
+    let (site, wanted) = (bundles.node.site(), *digest);
+    let is_named = tokio::task::spawn_blocking(move || in_use::is_of_fleet(&site, wanted)).await;
+    if !is_named.map_err(|_| Problem::internal("Reading the site's orders"))? {
+        let shown = digest.to_string();
+        return Err(Problem::not_found::<&str>("bundle of the fleet", &shown, &[], "qb bundle list"));
+    }
+    send(bundles, digest, offset).await
+}
+
+/// Sends the file of a bundle in pieces, from `offset` bytes on.
 ///
 /// # Errors
 /// This node does not have the bundle, or cannot read it.
-pub(crate) async fn send(bundles: &Arc<Bundles>, digest: &Digest) -> Answer<Upload> {
+pub(crate) async fn send(bundles: &Arc<Bundles>, digest: &Digest, offset: u64) -> Answer<Upload> {
     if let Some(stored) = bundles.store.compressed(digest) {
-        return Ok(read_all(Some(stored.size()), Arc::new(move |at| stored.part_at(at))));
+        return Ok(read_rest(offset, stored.size(), Arc::new(move |at| stored.part_at(at))));
     }
     let mut here = bundles.store.open_file(digest).map_err(|e| problem(e.into()))?;
     if here.is_none() && super::remote::holders(&bundles.node).await.contains_key(digest) {
@@ -62,22 +77,27 @@ pub(crate) async fn send(bundles: &Arc<Bundles>, digest: &Digest) -> Answer<Uplo
     }
     let shown = digest.to_string();
     let file = here.ok_or_else(|| Problem::not_found::<&str>("bundle", &shown, &[], "qb bundle list"))?;
-    let length = file.metadata().ok().map(|meta| meta.len());
+    let size = file.metadata().map_err(unreadable)?.len();
     let read = move |at: u64| -> io::Result<Vec<u8>> {
         let mut piece = vec![0; PIECE];
         let filled = file.read_at(&mut piece, at)?;
         piece.truncate(filled);
         Ok(piece)
     };
-    Ok(read_all(length, Arc::new(read)))
+    Ok(read_rest(offset, size, Arc::new(read)))
 }
 
 /// Reads the next bytes of a bundle from an offset; none at its end.
 type ReadFrom = dyn Fn(u64) -> io::Result<Vec<u8>> + Send + Sync;
 
-/// The body with all bytes of a bundle.
-fn read_all(length: Option<u64>, read: Arc<ReadFrom>) -> Upload {
-    let body = futures::stream::unfold(Some((read, 0u64)), |state| async move {
+fn unreadable(error: io::Error) -> Problem {
+    Problem::unavailable("the bundle folder", error, "check this node's disk")
+}
+
+/// The body with the bytes from `offset` on, of a bundle that has `size`.
+fn read_rest(offset: u64, size: u64, read: Arc<ReadFrom>) -> Upload {
+    let offset = offset.min(size);
+    let body = futures::stream::unfold(Some((read, offset)), |state| async move {
         let (read, at) = state?;
         let from = Arc::clone(&read);
         let piece = tokio::task::spawn_blocking(move || from(at).map(Bytes::from));
@@ -87,12 +107,10 @@ fn read_all(length: Option<u64>, read: Arc<ReadFrom>) -> Upload {
                 let at = at + piece.len() as u64;
                 Some((Ok(piece), Some((read, at))))
             }
-            Err(error) => {
-                Some((Err(Problem::unavailable("the bundle folder", error, "check this node's disk")), None))
-            }
+            Err(error) => Some((Err(unreadable(error)), None)),
         }
     });
-    Upload { length, body: body.boxed() }
+    Upload { length: Some(size - offset), body: body.boxed() }
 }
 
 /// A bundle that is being received.

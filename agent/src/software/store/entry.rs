@@ -94,11 +94,13 @@ impl StoredBundle {
         Ok(Some(packed::pack(&plain).map_or((plain, false), |frame| (frame, true))))
     }
 
-    /// The head or the chunk that begins at this offset of the bundle; empty at its end.
+    /// The bytes from this offset of the bundle to the end of its head or chunk; empty at the end of the bundle.
     pub fn part_at(&self, offset: u64) -> io::Result<Vec<u8>> {
-        let Some(behind_head) = offset.checked_sub(self.start) else { return self.head_bytes() };
-        let chunk = u32::try_from(behind_head.div_ceil(CHUNK_BYTES as u64)).map_err(io::Error::other)?;
-        Ok(self.chunk(chunk)?.unwrap_or_default())
+        let Some(behind_head) = offset.checked_sub(self.start) else { return self.read(offset, self.start) };
+        let chunk = u32::try_from(behind_head / CHUNK_BYTES as u64).map_err(io::Error::other)?;
+        let mut bytes = self.chunk(chunk)?.unwrap_or_default();
+        bytes.drain(..bytes.len().min((behind_head % CHUNK_BYTES as u64) as usize));
+        Ok(bytes)
     }
 
     /// A chunk as it is in the file, and whether that is [`packed`].

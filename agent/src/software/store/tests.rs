@@ -160,6 +160,9 @@ fn a_compressed_bundle_is_served_and_expanded_as_the_same() {
         exported.extend(stored.part_at(exported.len() as u64).unwrap());
     }
     assert!(exported == bytes);
+    for offset in [9, beginning.len() + 9, bytes.len() - 9] {
+        assert_eq!(stored.part_at(offset as u64).unwrap()[..9], bytes[offset..offset + 9]);
+    }
     blobs.expand(&partial).unwrap();
     blobs.finish(&partial).unwrap();
     assert!(std::fs::read(blobs.path(&digest)).unwrap() == bytes);

@@ -1,4 +1,5 @@
-//! Fleets. Only a relay has them; an agent answers 404, except to [`fleet_copy`] and the relay's own request [`sync_fleet`].
+//! Fleets. Only a relay has them; an agent answers 404, except to [`fleet_copy`], [`fleet_bundle`] and the relay's own
+//! request [`sync_fleet`].
 
 use std::io::Write as _;
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use crate::door::Door;
 use crate::door::guard::JsonAnswer;
 use crate::handlers::extract::{FleetSyncBody, JsonBody, QueryParams, RequestContext, number, parse};
 use crate::handlers::orgs::{Member, orgs};
+use crate::handlers::reads::file;
 use crate::limits::{FLEET_BATCH, FLEET_BATCH_BYTES};
 use crate::pages::accepts;
 use crate::site::Answer;
@@ -39,7 +41,7 @@ pub(crate) struct ReportsQuery {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct CopyQuery {
+pub(crate) struct OffsetQuery {
     offset: Option<String>,
 }
 
@@ -245,9 +247,24 @@ pub(crate) async fn fleet_channels(
     responses((status = 200, body = FleetCopyView)))]
 pub(crate) async fn fleet_copy(
     context: RequestContext,
-    query: QueryParams<CopyQuery>,
+    query: QueryParams<OffsetQuery>,
 ) -> JsonAnswer<FleetCopyView> {
     context.site.fleet_copy(number("offset", query.0.offset.as_deref(), 0)?).await.map(Json)
+}
+
+/// Download a bundle that the site uses by an order of its fleet. `qb fleet repair` gives it to a relay that has lost it.
+///
+/// For any other bundle the answer is 404.
+#[utoipa::path(get, path = "/v1/sites/{site}/fleet/bundles/{digest}", tag = "fleet",
+    params(("digest" = String, Path, description = "Digest of the bundle's manifest."),
+        ("offset" = Option<u64>, Query, description = "Bytes to skip, to continue a download; 0 by default.")),
+    responses((status = 200, description = "The rest of the file.", content_type = "application/octet-stream")))]
+pub(crate) async fn fleet_bundle(
+    context: RequestContext,
+    query: QueryParams<OffsetQuery>,
+) -> Answer<Response> {
+    let offset = number("offset", query.0.offset.as_deref(), 0)?;
+    Ok(file(context.site.fleet_bundle(context.bundle()?, offset).await?))
 }
 
 /// Deliver fleet entries to a site, and read its position and report. Relays send this over their links.

@@ -273,7 +273,7 @@ pub(crate) async fn recovery(context: RequestContext) -> JsonAnswer<RecoveryView
 }
 
 /// A response that streams a file.
-fn file(file: Upload) -> Response {
+pub(super) fn file(file: Upload) -> Response {
     let mut response = Body::from_stream(file.body).into_response();
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
     if let Some(length) = file.length {

@@ -65,6 +65,7 @@ async fn a_session_opens_the_network_door() {
             "volumes",
             "join-requests",
             "fleet/log",
+            "fleet/bundles/{digest}",
         ]
         .iter()
         .any(|end| path.ends_with(end));

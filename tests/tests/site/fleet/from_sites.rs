@@ -6,6 +6,7 @@ use qb_model::charter::Charter;
 use qb_tests::releases;
 use qb_tests::wait::eventually;
 
+use super::history::{TOOLS, comes_back};
 use super::{Fleet, SOON};
 
 /// The command of a computer that does not know the fleet.
@@ -86,6 +87,58 @@ fn an_owner_with_only_a_key_rebuilds_the_fleet() {
             new runner ci; fails 0 'confirmed by 1 site' at runner node label node-1 a=c --all-sites -y --wait=60s"#
         ))?;
         fleet.soon("qb --config bare/config.toml relay org list >orgs; grep lyon orgs; if grep stolen orgs; then exit 1; fi")
+    });
+}
+
+#[test]
+fn bundles_of_the_fleet_come_back_from_a_site_and_follow_a_move() {
+    Fleet::test(160, |fleet| {
+        fleet.join("lyon", 1, &[])?;
+        fleet.join("nice", 1, &[])?;
+        fleet.site("nice")?.kill();
+        let k8s = super::bundles::build(fleet, 3)?;
+        fleet.shell("qb cluster create prod --bundle k8s.qbb --all-sites -y --no-wait")?;
+        fleet.soon(&format!("qb fleet status -o json | grep -Fe {k8s}"))?;
+        fleet.shell(&format!(
+            r#"{TOOLS}export HOME=$PWD
+            manifest 1 60 >shop.yaml; put shop.yaml
+            qb fleet bundle list -o name | grep -vFe {k8s} >replaced
+            manifest 2 60 >shop.yaml; put shop.yaml
+            qb fleet bundle list -o name | grep -vFf replaced >wanted; test $(wc -l <wanted) = 2
+            qb --site lyon bundle build --driver kubeadm --version 1.36.3 --from files --allow-missing-images -o own.qbb >own
+            qb --site lyon bundle push own.qbb; qb --site lyon cluster create test --bundle="$(cat own)" -y"#
+        ))?;
+        fleet.soon(
+            r#"qb fleet status -o json >status; for id in $(cat wanted own); do grep -qFe "$id" status; done"#,
+        )?;
+
+        fleet.site("lyon")?.kill();
+        fleet.lose_database()?;
+        fleet.rejoin("acme", "acme")?;
+        fleet.shell(&format!(
+            "fails 0 'lacks bundle .* for order' qb fleet repair --no-wait
+            printf damaged | dd of=lyon/node-1/blobs/{k8s}.qbb bs=1 seek=500000 conv=notrunc"
+        ))?;
+        fleet.site("lyon")?.start()?;
+        eventually(3 * SOON, "the damaged file is refused", || {
+            fleet.shell("fails 1 'not copied from site lyon.*does not match' qb fleet repair")
+        })?;
+        fleet.shell(r#"test -z "$(ls fleets/acme/downloads)""#)?;
+        // An interrupted download continues behind the damage. What lyon's own admin has ordered stays away from the relay.
+        fleet.shell(&format!(
+            r#"test $(qb fleet bundle list -o name | wc -l) = 1
+            head -c 1500000 k8s.qbb >fleets/acme/downloads/{k8s}.qbb
+            fails 0 'Copied 1 bundle' qb fleet repair; if grep 'lacks bundle' said; then exit 1; fi
+            qb fleet bundle list -o name | cmp - wanted; test -z "$(ls fleets/acme/downloads)""#
+        ))?;
+        comes_back(fleet)?;
+
+        let (_second, new) = fleet.second_relay()?;
+        fleet.shell(&format!(
+            r#"{new}; qb fleet bundle push own.qbb; qb fleet bundle list -o name >all
+            fails 0 'Copied 3 bundles' qb fleet move $NEW --relay-key="$NEW_KEY" -y
+            qb fleet bundle list -o name | cmp - all; test $(qb fleet bundle list | grep -c ' complete ') = 3"#
+        ))
     });
 }
 

@@ -6,7 +6,7 @@ use qb_tests::wait::eventually;
 use super::{Fleet, SOON};
 
 /// `put FILE` deploys to all sites. `manifest VERSION KIB` prints one of about that size.
-const TOOLS: &str = r#"put() { qb cluster addon set prod shop -f $1 --all-sites -y --no-wait; }
+pub(super) const TOOLS: &str = r#"put() { qb cluster addon set prod shop -f $1 --all-sites -y --no-wait; }
     manifest() { printf 'apiVersion: v1\nkind: ConfigMap\nmetadata: {name: shop}\ndata:\n  version: "%s"\n  text: |\n' $1
         head -c $(($2 * 720)) /dev/urandom | base64 | sed 's/^/    /'; }
     "#;

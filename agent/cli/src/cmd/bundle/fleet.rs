@@ -57,7 +57,8 @@ pub enum FleetBundleCommand {
     },
 }
 
-async fn views(fleet: &FleetSession<'_>) -> Result<Vec<FleetBundleView>, CliError> {
+/// The fleet's bundles as the relay lists them, complete or not.
+pub(super) async fn views(fleet: &FleetSession<'_>) -> Result<Vec<FleetBundleView>, CliError> {
     fleet.client.get(&fleet.path("/bundles")).await
 }
 
@@ -146,6 +147,24 @@ pub async fn resolve(
 /// # Errors
 /// The file is damaged, the org's quota is used up, or the connection fails. A second call continues the upload.
 pub async fn upload(fleet: &FleetSession<'_>, path: &Path) -> Result<FleetBundle, CliError> {
+    send(fleet, path, WhenFull::DeleteUnused).await
+}
+
+/// What an upload does if the org's quota is used up.
+#[derive(PartialEq)]
+pub(super) enum WhenFull {
+    /// See [`make_room`].
+    DeleteUnused,
+    /// For a relay that lacks the reports of some sites, and so cannot tell what is unused.
+    Fail,
+}
+
+/// See [`upload`].
+pub(super) async fn send(
+    fleet: &FleetSession<'_>,
+    path: &Path,
+    when_full: WhenFull,
+) -> Result<FleetBundle, CliError> {
     let bundle = FleetBundle::of_head(&push::beginning(path)?)?;
     // The relay cannot verify it, and would serve a damaged file to every site.
     tree::verify_file(path, &[bundle.publisher], &fleet.ctx.out)?;
@@ -163,7 +182,10 @@ pub async fn upload(fleet: &FleetSession<'_>, path: &Path) -> Result<FleetBundle
     let mut begun = begin().await;
     let is_refused =
         |error: &CliError| error.problem.as_ref().is_some_and(|problem| problem.code == "bundle");
-    if begun.as_ref().is_err_and(is_refused) && Box::pin(make_room(fleet, &bundle.digest)).await? {
+    if begun.as_ref().is_err_and(is_refused)
+        && when_full == WhenFull::DeleteUnused
+        && Box::pin(make_room(fleet, &bundle.digest)).await?
+    {
         begun = begin().await;
     }
     let mut offset = begun?.received;

@@ -19,6 +19,7 @@ mod on_site;
 mod origins;
 mod pieces;
 pub mod push;
+pub(super) mod relay_copy;
 pub mod release;
 mod same_files;
 mod sign;

@@ -137,6 +137,41 @@ impl Usage {
     }
 }
 
+/// The bundles that a site may still download, each with its order. Of an add-on, only the newest version counts. Unlike
+/// [`Usage::read`], it does without the archive, which a rebuilt relay may lack.
+///
+/// # Errors
+/// The relay cannot be reached, or sends other parts than an order names.
+pub(super) async fn awaited(
+    fleet: &FleetSession<'_>,
+    sites: &[SiteInput],
+) -> Result<BTreeMap<Digest, u64>, CliError> {
+    let (log, mut awaited, mut changed) = (&fleet.log, BTreeMap::new(), BTreeSet::new());
+    for (&seq, &state) in log.orders().iter().rev() {
+        let Some((entry, order)) = log.get(seq).and_then(|entry| Some((entry, entry.order()?))) else {
+            continue;
+        };
+        let is_live = state != OrderState::Withdrawn && order.expires_ms > now();
+        let is_waiting = |site: &&SiteInput| {
+            is_open(member_report(log, site), seq)
+                && is_selected(log, site, &order.selector, &entry.entry().by)
+        };
+        let open = Vec::from_iter(sites.iter().filter(|site| is_live && is_waiting(site)));
+        let parts = if open.is_empty() { None } else { fleet.visible_parts(entry).await? };
+        for site in open {
+            let part = parts.as_ref().and_then(|parts| parts.get(&site.id));
+            for step in order.steps_with(part.as_ref()) {
+                if let Some(bundle) = step.bundle()
+                    && ObjectId::of(&step.sample()).is_none_or(|addon| changed.insert((site.id, addon)))
+                {
+                    awaited.entry(bundle).or_insert(seq);
+                }
+            }
+        }
+    }
+    Ok(awaited)
+}
+
 #[cfg(test)]
 mod tests {
     use qb_drivers::addon_sets::Choice;

@@ -1,4 +1,4 @@
-//! `qb fleet move`. The new relay gets the log first, so that a refusal there changes nothing. One order then makes the sites
+//! `qb fleet move`. The new relay gets log and bundles first, so that a refusal there changes nothing. One order then makes the sites
 //! trust it and ends the log at the old relay. Each step is skipped if it is done.
 
 use std::collections::BTreeSet;
@@ -17,12 +17,13 @@ use super::other_relay::{config_at, switch};
 use super::{repair, upload};
 use crate::args::values;
 use crate::change::confirm::{self, Confirm};
+use crate::cmd::bundle::relay_copy;
 use crate::context::Ctx;
 use crate::door::RelayUrl;
 use crate::error::CliError;
 use crate::fleet::{FleetSession, OrderDraft};
 use crate::local::files;
-use crate::text::now;
+use crate::text::{now, plural};
 
 /// `qb fleet move`.
 #[derive(Debug, clap::Args)]
@@ -80,7 +81,7 @@ pub(super) async fn run(ctx: &Ctx, args: MoveArgs) -> Result<(), CliError> {
 
     confirm::ask(
         ctx,
-        &format!("Copy the log of fleet {name} to org {} at {url}", config.org),
+        &format!("Copy the log and the bundles of fleet {name} to org {} at {url}", config.org),
         &Confirm::YesNo,
     )?;
     let archive = Box::pin(old.fetch_archive()).await?;
@@ -100,6 +101,7 @@ pub(super) async fn run(ctx: &Ctx, args: MoveArgs) -> Result<(), CliError> {
                 .remedy(format!("its operator runs: qb-relay fleet remove {id} --force")));
         }
         repair::check_room(&new).await?;
+        Box::pin(relay_copy::from_relay(&old, &new)).await?;
         old.order(draft).await.map_err(|error| match error.remedy.clone() {
             Some(remedy) if error.exit == crate::error::Exit::Signatures => {
                 error.remedy(format!("{remedy}\nthen repeat this command"))
@@ -114,6 +116,13 @@ pub(super) async fn run(ctx: &Ctx, args: MoveArgs) -> Result<(), CliError> {
     save_parts(&old, &archive, from).await?;
     incomplete.extend(upload::send_missing(&new, &archive, from).await?.incomplete);
     new.refresh().await?;
+    if let left @ 1.. = Box::pin(relay_copy::from_relay(&old, &new)).await? {
+        ctx.out.print_err(&format!(
+            "No site has reported to {}, so {} could not be copied from there. To upload one again: qb fleet bundle push FILE",
+            old.config.relay,
+            plural(left, "bundle")
+        ));
+    }
     switch(&new, &old.config.relay)?;
     repair::print_losses(&new);
     finish(&mut new, &connected, &incomplete).await?;

@@ -1,4 +1,4 @@
-//! `qb fleet repair`. It sends only the log: a relay registers the sites that a fleet lists when their agents connect.
+//! `qb fleet repair`. It sends the log and the bundles: a relay registers the sites that a fleet lists when their agents connect.
 
 mod start;
 
@@ -13,10 +13,12 @@ use qb_portal::view::{FleetReportsView, FleetView};
 use serde_json::json;
 
 use super::from_sites::Search;
+use super::many::software::is_known;
 use super::progress::pause;
 use super::sign::{is_open, member_report, site_list};
 use super::{other_relay, setup, upload};
 use crate::args::values;
+use crate::cmd::bundle::relay_copy;
 use crate::cmd::relay::claim::RETURN;
 use crate::context::Ctx;
 use crate::door::RelayUrl;
@@ -33,8 +35,8 @@ use start::Start;
   qb fleet repair --relay https://spare.example --relay-key KEY
   qb fleet repair ID --relay https://relay.example --relay-key KEY --org acme --key ana.key
 
-It sends this computer's copy of the log, and takes what that lacks from the sites. A computer that does not know the
-fleet needs only its id and an owner's key. The sites then register by themselves, also those that are offline now.")]
+It sends this computer's copy of the log, and takes from the sites what that lacks, and the fleet's bundles. A computer that
+does not know the fleet needs only its id and an owner's key. The sites register by themselves, also those that are offline now.")]
 pub struct RepairArgs {
     /// The fleet's whole id, on a computer that does not know the fleet; `qb fleet show` prints it
     #[arg(value_name = "ID", allow_hyphen_values = true)]
@@ -119,6 +121,7 @@ pub(super) async fn run(ctx: &Ctx, args: RepairArgs) -> Result<(), CliError> {
         let last = fleet.log.head().seq;
         ctx.out.hint(&format!("The relay has the log of {} again, up to entry {last}.", old.name));
         print_losses(&fleet);
+        ctx.out.hint("With an owner's key, this command copies bundles from connected sites. Upload any other: qb fleet bundle push FILE");
     } else {
         ctx.out.hint(&format!(
             "The relay has all that this computer has of the log; {} had to be sent.",
@@ -146,15 +149,15 @@ pub(super) async fn run(ctx: &Ctx, args: RepairArgs) -> Result<(), CliError> {
         ))
         .remedy("qb fleet status\nfor a site from a template that has never started: qb apply -f FOLDER")
     });
-    match absent {
-        Some(error) if ctx.globals.wait.is_some() => {
-            check_complete(&fleet, Some(&sites), &sent.incomplete).and(Err(error))
-        }
-        absent => {
-            absent.inspect(|error| ctx.out.print_err(&error.lines().join("\n")));
-            check_complete(&fleet, Some(&sites), &sent.incomplete)
-        }
-    }
+    let copied = Box::pin(relay_copy::from_sites(&fleet, &sites, is_known)).await;
+    let mut errors = Vec::from_iter(check_complete(&fleet, Some(&sites), &sent.incomplete).err());
+    errors.extend(copied.err());
+    // The first error decides the exit code. Absent sites count only with `--wait`.
+    let is_failure = !errors.is_empty() || ctx.globals.wait.is_some();
+    let mut errors = errors.into_iter().chain(absent);
+    let first = if is_failure { errors.next() } else { None };
+    errors.for_each(|error| ctx.out.print_err(&error.lines().join("\n")));
+    first.map_or(Ok(()), Err)
 }
 
 /// Names what only the former database had.
@@ -166,7 +169,6 @@ pub(super) fn print_losses(fleet: &FleetSession<'_>) {
     let out = &fleet.ctx.out;
     out.hint(
         "The log does not hold these, so add what you still need:
-  bundles                               qb fleet bundle push FILE
   changes that waited for approval      repeat them
   commands that waited for one site     repeat them
   other keys of the org                 qb relay org invite ORG

@@ -2,7 +2,7 @@
 
 mod planned;
 mod relays;
-mod software;
+pub(super) mod software;
 #[cfg(test)]
 mod tests;
 mod upgrade_notes;

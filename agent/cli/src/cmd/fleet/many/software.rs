@@ -71,7 +71,7 @@ pub(super) fn with_publishers<'a>(
 }
 
 /// Whether the fleet accepts a publisher, or has not decided about one whose key is on this computer.
-pub(super) fn is_known(fleet: &FleetSession<'_>, key: &PublicKey) -> bool {
+pub(in crate::cmd::fleet) fn is_known(fleet: &FleetSession<'_>, key: &PublicKey) -> bool {
     last_decision(fleet, key).map_or_else(|| own_publisher(fleet, key).is_some(), |it| it.1)
 }
 
