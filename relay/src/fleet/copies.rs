@@ -147,6 +147,8 @@ pub(super) struct Copying {
     position: Option<CopyPosition>,
     failures: u8,
     paused_until: Option<Instant>,
+    /// Whether the database failed at the last attempt, which was logged.
+    is_unreadable: bool,
     /// Whether the last piece has to be tried again soon: it waits for those of other sites, or could not be read.
     pub(super) is_waiting: bool,
 }
@@ -171,11 +173,15 @@ impl Copying {
         (site, head): (&LiveSite, &FleetHead),
         fill: &mut Option<OwnedSemaphorePermit>,
     ) -> Option<CopyPiece> {
-        self.read_piece(from, head, fill).await.unwrap_or_else(|error| {
-            self.is_waiting = true;
-            tracing::warn!(site = %site.name, "cannot read the fleet's log for the site's copy of it: {error}");
-            None
-        })
+        // Without a position nothing is read, which says nothing about the database.
+        self.position?;
+        let read = self.read_piece(from, head, fill).await;
+        let is_known = std::mem::replace(&mut self.is_unreadable, read.is_err());
+        self.is_waiting |= read.is_err();
+        if let (Err(error), false) = (&read, is_known) {
+            tracing::warn!(site = %site.name, "cannot read the fleet's log for the site's copy of it: {error}; check the relay's database");
+        }
+        read.ok().flatten()
     }
 
     async fn read_piece(
