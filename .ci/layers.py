@@ -76,7 +76,7 @@ PLACES = [
         "the agent's files are touched through context/files.rs and what keeps one kind of file",
         "agent/src",
         r"\b(std|tokio|rustix)::fs\b",
-        {"context/files.rs", "context/identity.rs", "software/store.rs", "software/store/entry.rs", "software/store/compressed.rs", "software/store/frames.rs", "software/bundles.rs", "software/bundles/origin.rs", "software/bundles/backups.rs", "context/executor.rs", "api/open.rs", "membership/roster.rs"},
+        {"context/files.rs", "context/identity.rs", "software/store.rs", "software/store/entry.rs", "software/store/frames.rs", "software/bundles.rs", "software/bundles/origin.rs", "software/bundles/backups.rs", "context/executor.rs", "api/open.rs", "membership/roster.rs"},
     ),
     ("the agent learns about its machine from qb_exec::facts only", "agent/src", r'"/(proc|sys)/', set()),
     ("the agent starts no process; the command `qb-agent join`, which root types, asks systemd", "agent/src",

@@ -30,7 +30,6 @@ use crate::cluster::{
     upkeep,
 };
 use crate::context::config::Config;
-use crate::context::executor;
 use crate::context::files;
 use crate::context::node::Node;
 use crate::membership::duplicates;
@@ -239,7 +238,7 @@ impl Agent {
         tasks.spawn(node.cancel.clone().run_until_cancelled_owned(failover));
         tasks.spawn(upkeep::run(node.clone(), upkeep));
         tasks.spawn(tunnel::records::run(services.tunnels.clone()));
-        tasks.spawn(executor::watch(node.clone()));
+        tasks.spawn(node.clone().watch_executor());
 
         // Monitoring.
         let sources = Sources {

@@ -16,6 +16,8 @@
 //! | `deb`, `ar`, `tar` | the deb |
 //! | `rpm` | the rpm: headers, list of files, `cpio` |
 //! | `gzip` | compressed and stored members |
+//! | `formats` | chooses between deb and rpm |
+//! | `parts` | the parts of an opened deb or rpm |
 //! | [`vendor`] | a vendor's package and those of sites |
 //! | [`verify`] | a site's package against its vendor's |
 //!
@@ -34,9 +36,11 @@
 mod ar;
 mod deb;
 pub mod error;
+mod formats;
 mod gzip;
 pub mod limits;
 pub mod manifest;
+mod parts;
 mod rpm;
 pub mod spec;
 mod tar;

@@ -21,17 +21,6 @@ impl Format {
             Format::Rpm => "rpm",
         }
     }
-
-    /// The format of bytes by how they begin, if it is one of the two.
-    pub fn of(bytes: &[u8]) -> Option<Format> {
-        if bytes.starts_with(crate::ar::MAGIC) {
-            Some(Format::Deb)
-        } else if bytes.starts_with(&crate::rpm::LEAD_MAGIC) {
-            Some(Format::Rpm)
-        } else {
-            None
-        }
-    }
 }
 
 /// The machine that a package's programs run on.
@@ -192,18 +181,6 @@ impl PackageSpec {
         file_name(format, &self.name, &format!("{}-{}", self.version, self.release), self.arch)
     }
 
-    /// Builds the package of a format.
-    ///
-    /// # Errors
-    /// The first thing of the description that is not allowed.
-    pub fn build(&self, format: Format) -> Result<Vec<u8>, SpecError> {
-        self.check(format)?;
-        match format {
-            Format::Deb => Ok(crate::deb::write(self)),
-            Format::Rpm => crate::rpm::write(self),
-        }
-    }
-
     /// The entries of a format's package, sorted by path.
     pub(crate) fn entries(&self, format: Format) -> BTreeMap<&str, &FileEntry> {
         self.files
@@ -213,7 +190,7 @@ impl PackageSpec {
             .collect()
     }
 
-    fn check(&self, format: Format) -> Result<(), SpecError> {
+    pub(crate) fn check(&self, format: Format) -> Result<(), SpecError> {
         self.check_fields()?;
         match format {
             Format::Deb => check_lists(&[&self.deb.depends, &self.deb.recommends, &self.deb.conflicts])?,

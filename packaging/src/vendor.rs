@@ -3,37 +3,12 @@
 use crate::deb::Deb;
 use crate::error::{SiteFileError, VendorError};
 use crate::limits;
+use crate::parts::{Identity, Pieces};
 use crate::rpm::Rpm;
 use crate::spec::{self, Arch, Format};
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 use std::ops::Range;
-
-/// What a package says of itself.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Identity {
-    name: String,
-    /// With the release.
-    version: String,
-    arch: Arch,
-}
-
-impl Identity {
-    /// None if name or version (with its release) are not what this builder lets through.
-    pub(crate) fn new(name: &str, version: &str, arch: Arch) -> Option<Identity> {
-        let (upstream, release) = version.split_once('-')?;
-        spec::check_name(name).ok()?;
-        spec::check_version("version", upstream).ok()?;
-        spec::check_version("release", release).ok()?;
-        Some(Identity { name: name.to_owned(), version: version.to_owned(), arch })
-    }
-}
-
-/// What surrounds the vendor's files in a site's package.
-pub(crate) struct Pieces {
-    pub(crate) head: Vec<u8>,
-    pub(crate) tail: Vec<u8>,
-}
 
 #[derive(Debug)]
 enum Body {

@@ -28,7 +28,7 @@
 //! | `claims` | an owner's request to register their sites when these connect |
 //! | `scope` | a site and the org that it belongs to |
 //! | `sites` `reload` | starts and removes sites; applies a changed configuration |
-//! | `sso` | which sites accept a login by single sign-on |
+//! | `sso` `sso_clients` | which sites accept a login by single sign-on; which sites trust each client of a provider |
 //! | `limiter` `sessions` | rates and places of addresses, keys and orgs; the list of sessions |
 //! | `counters` `request_id` `readiness` | what metrics count; the id of a request; `/readyz` |
 //! | `operator` | the operator's socket with its views and changes; metrics |
@@ -76,6 +76,7 @@ mod signed_copies;
 mod site;
 mod sites;
 mod sso;
+mod sso_clients;
 mod state_copy;
 mod store;
 mod this_instance;

@@ -21,7 +21,7 @@ use crate::limiter::Limiters;
 use crate::packages::Packages;
 use crate::sessions::Sessions;
 use crate::site::LiveSite;
-use crate::sso::ClientIndex;
+use crate::sso_clients::ClientIndex;
 use crate::store::{Store, StoreError};
 use crate::this_instance::{Instance, Note};
 use crate::tls::{Certificate, Validity};

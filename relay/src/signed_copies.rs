@@ -7,11 +7,11 @@ use qb_link::NextRecord;
 use qb_link::limits::RECORD_BYTES;
 use qb_model::statement::Receipt;
 use qb_portal::limits::AUDIT_RECORDS;
-use qb_portal::view::{AuditExport, AuditView, BundleView, Head, ManifestView, Problem};
+use qb_portal::view::{AuditExport, AuditView, BundleView, Head, ManifestView};
 use qb_portal::{Answer, paths};
 
 use crate::limits::{ANSWER_BYTES, ASK_LONG, AUDIT_COPY_BYTES, AUDIT_COPY_PAGES};
-use crate::link::request::{self, LinkRequest};
+use crate::link::request::{self, LinkRequest, fetch_audit, is_unavailable};
 use crate::site::LiveSite;
 use crate::site::views::ViewKind;
 use crate::store::{NewRecord, Store, StoreError};
@@ -139,16 +139,8 @@ pub(crate) async fn limit_size(store: &Store, site: &LiveSite, added: usize) -> 
     Ok(())
 }
 
-pub(crate) async fn fetch_audit(site: &LiveSite, from: u64, limit: u32) -> Answer<AuditExport> {
-    request::fetch(site, LinkRequest::get(paths::audit(&site.id().to_string(), from, limit)), ASK_LONG).await
-}
-
 async fn fetch_manifests(site: &LiveSite) -> Answer<Vec<ManifestView>> {
     request::fetch(site, LinkRequest::get(paths::manifests(&site.id().to_string())), ASK_LONG).await
-}
-
-pub(crate) fn is_unavailable(problem: &Problem) -> bool {
-    problem.code == qb_portal::error::code::UNAVAILABLE
 }
 
 /// Audit records from the site, or from the copy while the site cannot be reached. Readers see their age from the signed

@@ -3,64 +3,18 @@
 //! Any site can trust the provider and client of another company, and then accepts that company's logins. So a session belongs
 //! to one org, which `door/sso_login` chooses. Only the sites of that org name the person and keep the session valid.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
-use qb_model::action::SsoProvider;
+use qb_model::Millis;
 use qb_model::sso::{Credential, LoginError, Person};
-use qb_model::{Digest, Millis, SiteId};
 use qb_portal::sso::SsoSession;
-use sha2::{Digest as _, Sha256};
 
 use crate::clock::now;
 use crate::relay::Relay;
 use crate::site::LiveSite;
+use crate::sso_clients::{client_of, clients_of};
 use crate::store::StoreError;
-
-fn client_digest(issuer: &str, client: &str) -> Digest {
-    Digest(Sha256::new().chain_update(Sha256::digest(issuer)).chain_update(client).finalize().into())
-}
-
-/// A digest of the issuer and the client that a token claims.
-pub(crate) fn client_of(credential: &Credential) -> Digest {
-    client_digest(credential.issuer(), credential.client().unwrap_or_default())
-}
-
-/// The same for each client of a provider.
-fn clients_of(provider: &SsoProvider) -> impl Iterator<Item = Digest> {
-    let clients = provider.cli_client.iter().chain(&provider.portal_client);
-    clients.map(|client| client_digest(&provider.issuer, client))
-}
-
-/// The sites that trust each client of a provider.
-#[derive(Default)]
-pub(crate) struct ClientIndex {
-    sites: BTreeMap<Digest, BTreeSet<SiteId>>,
-    clients: BTreeMap<SiteId, Vec<Digest>>,
-}
-
-impl ClientIndex {
-    /// Adds a site that is not in the index.
-    pub(crate) fn insert(&mut self, site: SiteId, provider: &SsoProvider) {
-        for client in clients_of(provider) {
-            self.sites.entry(client).or_default().insert(site);
-            self.clients.entry(site).or_default().push(client);
-        }
-    }
-
-    /// Takes a site out, if it is in the index.
-    pub(crate) fn remove(&mut self, site: &SiteId) {
-        for client in self.clients.remove(site).unwrap_or_default() {
-            if let Some(sites) = self.sites.get_mut(&client) {
-                sites.remove(site);
-                if sites.is_empty() {
-                    self.sites.remove(&client);
-                }
-            }
-        }
-    }
-}
 
 impl LiveSite {
     /// Whom a credential stands for at this site now.

@@ -12,8 +12,7 @@ use tokio::sync::Semaphore;
 
 use crate::clock::now;
 use crate::limits::STATE_COPY_BYTES;
-use crate::link::request;
-use crate::signed_copies::{fetch_audit, is_unavailable};
+use crate::link::request::{self, fetch_audit, is_unavailable};
 use crate::site::LiveSite;
 use crate::site::views::ViewKind;
 use crate::store::{StateLabel, Store};

@@ -9,47 +9,19 @@ mod adoption;
 mod hand_back;
 mod kubeadm;
 mod place;
+mod unit;
 
 use qb_model::ids::{Digest, Generation, HostName, Version};
 use qb_model::settings::Subnet;
 use serde::{Deserialize, Serialize};
 
-use crate::kubeadm::own_services::OwnService;
 use crate::path::RelPath;
 
 pub use adoption::{Adoption, Expected};
 pub use hand_back::HandBack;
 pub use kubeadm::{Kubeadm, KubeadmVerb};
 pub use place::{HostFile, HostPlace};
-
-/// A systemd unit that the driver manages.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum HostUnit {
-    /// qb's own container runtime.
-    Containerd,
-    /// The kubelet.
-    Kubelet,
-    /// The balancer of API servers.
-    Balancer,
-    /// The standby for the pod network.
-    Network,
-    /// The holder of the lease for fencing.
-    Fence,
-}
-
-impl HostUnit {
-    /// Its name.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Containerd => "qb-containerd.service",
-            Self::Kubelet => "kubelet.service",
-            Self::Balancer => "qb-balancer.service",
-            Self::Network => "qb-network.service",
-            Self::Fence => "qb-fence.service",
-        }
-    }
-}
+pub use unit::{HostUnit, OwnService};
 
 /// A kernel setting below `/proc/sys`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

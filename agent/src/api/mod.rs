@@ -12,7 +12,6 @@
 //! | what an upgrade would make of edited manifests | `manual_edits` |
 //! | which components an upgrade changes, and which APIs in use it removes | `upgrade_plan` |
 //! | what orders about single sign-on would change | `sso_plan` |
-//! | upgrades of agents and clusters | `upgrades` |
 //! | intents, plans, audit, preflight, metrics | the file of that name |
 //!
 //! What nodes report, for instance their load, is collected in `monitor::reports::contents`.
@@ -58,7 +57,6 @@ mod sso_plan;
 mod standing;
 pub mod tls;
 mod upgrade_plan;
-pub mod upgrades;
 pub mod views;
 
 pub use open::open;

@@ -113,7 +113,7 @@ impl Site for AgentSite {
         let mut view = self.with_data(true, |data| data.site(door)).await;
         view.founded |= elsewhere;
         if let Some(waits) = view.waiting_on.iter_mut().find(|waits| waits.code == "site.leader")
-            && let Some(found) = crate::context::search::finding(&self.with.node)
+            && let Some(found) = self.with.node.finding()
         {
             found.explain(waits, view.door.host.as_str());
         }

@@ -6,6 +6,7 @@
 //! | `node` | `qb node list`, `qb node show` |
 //! | `cluster` | `qb cluster list`, `qb cluster show` |
 //! | `maintenance` | maintenance, healing, options and grants |
+//! | `upgrades` | upgrades of agents and clusters |
 //! | `queue` | `qb site queue` |
 //! | `registries` | `qb cluster registry list` |
 //! | `groups` | `qb cluster group list` |
@@ -25,6 +26,7 @@ mod node;
 mod queue;
 mod registries;
 mod site;
+mod upgrades;
 
 use qb_consensus::RaftView;
 use qb_model::alerts::Alert;

@@ -172,8 +172,7 @@ async fn carry_out(drainer: &Arc<Drainer>, order: Assignment) -> Result<(), (Str
     let (leaving, generation) = (order.node, order.generation);
     let (progress, shown) = watch::channel(Vec::new());
     let publisher = drainer.node.tasks.spawn(publish_progress(drainer.clone(), leaving, shown));
-    let done =
-        exec.remove_node(&drainer.node, RemovalRequest { order, grounds, drain_policy }, progress).await;
+    let done = exec.remove_node(RemovalRequest { order, grounds, drain_policy }, progress).await;
     // The task ends by itself once the sender is dropped.
     let _ = publisher.await;
     done.map_err(|e| (e.title, e.text, e.remedy))?;

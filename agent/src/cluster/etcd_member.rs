@@ -14,7 +14,6 @@ use qb_model::{Name, NodeId};
 
 use super::grounds;
 use crate::context::events;
-use crate::context::executor::seal_record;
 use crate::context::node::Node;
 use crate::context::text::clean_line;
 
@@ -60,7 +59,7 @@ async fn offer(node: &Node, exec: &RemoteExec, wanted: &Wanted) -> Result<Option
         healing: cited(wanted.healing)?,
         others: wanted.others.clone(),
         grounds: grounds::of_trust(&state),
-        own: seal_record(node).ok_or("the executor is not up yet")?,
+        own: node.seal_record().ok_or("the executor is not up yet")?,
     };
     drop(state);
     exec.replace_etcd_member(request).await.map_err(|error| error.to_string())?;

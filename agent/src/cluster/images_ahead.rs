@@ -82,5 +82,7 @@ async fn import(
     let bundle = bundles::get_unless_unpacked(bundles, (&order.cluster, &digest), go_on).await;
     let bundle = bundle.map_err(itself)?;
     let supplies = Supplies { bundle, ..Supplies::default() };
-    exec.import_ahead(node, (order, grounds), supplies).await.map_err(|error| (error.text, error.remedy))
+    exec.import_ahead(node.seal_record(), (order, grounds), supplies)
+        .await
+        .map_err(|error| (error.text, error.remedy))
 }

@@ -18,7 +18,6 @@ use qb_model::statement::{SealKeyRecord, SignedBytes, Statement as _};
 use qb_model::{Digest, NodeId};
 
 use super::grounds::grounds;
-use crate::context::executor::seal_record;
 use crate::context::node::Node;
 use crate::messages::{SecretRequest, kind};
 use crate::site::node_commands::NodeCommands;
@@ -128,7 +127,7 @@ async fn mint(node: &Arc<Node>, to: NodeId, request: &SecretRequest) -> Result<S
 /// # Errors
 /// Why each of these nodes did not provide it.
 pub async fn fetch(node: &Arc<Node>, order: &Assignment) -> Result<SealedSecret, String> {
-    let seal = seal_record(node).ok_or("the executor has not published its sealing key yet")?.to_bytes();
+    let seal = node.seal_record().ok_or("the executor has not published its sealing key yet")?.to_bytes();
     let request = SecretRequest { cluster: order.cluster.clone(), assignment: order.digest(), seal };
     let state = node.site();
     let connected = node.connected();
@@ -220,7 +219,7 @@ pub async fn renew_kubelet(node: Arc<Node>) {
             .board()
             .get(&node.id())
             .is_some_and(|own| own.report.units.iter().any(|unit| unit.name == KUBELET_CERTIFICATE));
-        let Some(seal) = has_ended.then(|| seal_record(&node)).flatten() else { continue };
+        let Some(seal) = has_ended.then(|| node.seal_record()).flatten() else { continue };
         let request = SecretRequest {
             cluster: order.cluster.clone(),
             assignment: order.digest(),

@@ -156,11 +156,11 @@ async fn apply(
     match (of_catalogue, desired_state_request(&state, cluster, cites)) {
         (Some(Some(request)), _) => {
             let intent = request.intent.cites;
-            exec.apply_addon(node, request).await?;
+            exec.apply_addon(request).await?;
             record_ready(commands, &state, (cluster, item), intent).await
         }
         (Some(None), Some(_)) => Err(waits("it was just changed")),
-        (None, Some(request)) => exec.apply_desired_state(node, request).await,
+        (None, Some(request)) => exec.apply_desired_state(request).await,
         _ => missing_intent(),
     }
 }

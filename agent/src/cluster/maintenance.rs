@@ -16,7 +16,6 @@ use tokio::sync::watch;
 
 use super::grounds;
 use super::window::check_window;
-use crate::context::executor::seal_record;
 use crate::context::node::Node;
 use crate::context::{events, files};
 use crate::messages::{BoardAnswer, kind};
@@ -199,7 +198,7 @@ async fn advance(
     let turn = whose_turn(node, left).await;
     if let Some(Turn::Now(order)) = turn {
         let state = node.site();
-        let begun = match (exec, grounds::cited(&state, &order.cites).zip(seal_record(node))) {
+        let begun = match (exec, grounds::cited(&state, &order.cites).zip(node.seal_record())) {
             (None, _) => Err(RemoteError::Refused(
                 "maintenance needs the packaged executor: install qb-agent".to_owned(),
             )),

@@ -10,7 +10,6 @@ use qb_model::state::SiteState;
 
 use super::grounds;
 use crate::context::events;
-use crate::context::executor::seal_record;
 use crate::context::node::Node;
 
 /// Pause after a failure.
@@ -50,7 +49,7 @@ async fn apply(node: &Node, cites: &Citation) -> Result<String, String> {
     let request = SettingRequest {
         intent: grounds::cited(&state, cites).ok_or("the signed intent is missing from this node's state")?,
         grounds: grounds::of_trust(&state),
-        own: seal_record(node).ok_or("the executor is not up yet")?,
+        own: node.seal_record().ok_or("the executor is not up yet")?,
     };
     exec.apply_setting(request).await.map_err(|error| error.to_string())
 }

@@ -248,7 +248,7 @@ async fn carry_out(reconciler: &Arc<Reconciler>, order: &Assignment, tries: u32)
             set_work(reconciler, order, tries, (1, 1), (title, Shown::Applying));
             let request =
                 BackupRequest { cluster: order.cluster.clone(), asked: upgrade_request(order.cites.digest) };
-            let taken = exec.back_up(&reconciler.node, request).await;
+            let taken = exec.back_up(request).await;
             taken.map_err(|e| {
                 StageFailure::new(
                     title,
@@ -263,7 +263,8 @@ async fn carry_out(reconciler: &Arc<Reconciler>, order: &Assignment, tries: u32)
     }
     let (progress, shown) = watch::channel(Vec::new());
     let publisher = tokio::spawn(publish_progress(reconciler.clone(), order.clone(), tries, shown));
-    let done = exec.carry_out(&reconciler.node, (order.clone(), grounds), supplies, progress).await;
+    let done =
+        exec.carry_out(reconciler.node.seal_record(), (order.clone(), grounds), supplies, progress).await;
     // The task ends by itself once the sender is dropped.
     let _ = publisher.await;
     let result = match done {

@@ -141,10 +141,11 @@ async fn apply(node: &Node, due: &DesiredBindings) -> Result<(), StageError> {
     let Some(exec) = node.exec.get() else { return Ok(()) };
     let state = node.site();
     let grants = due.grants.iter().filter_map(|cites| grounds::cited(&state, cites)).collect();
-    exec.apply_bindings(
-        node,
-        BindingsRequest { cluster: due.cluster.clone(), grounds: grounds::of_trust(&state), grants },
-    )
+    exec.apply_bindings(BindingsRequest {
+        cluster: due.cluster.clone(),
+        grounds: grounds::of_trust(&state),
+        grants,
+    })
     .await
 }
 

@@ -19,7 +19,6 @@ use qb_model::statement::{SealKeyRecord, SignedBytes, Statement as _};
 use tokio::sync::watch;
 
 use super::grounds;
-use crate::context::executor::seal_record;
 use crate::context::node::Node;
 use crate::messages::kind;
 use crate::monitor::board;
@@ -76,7 +75,8 @@ pub async fn provide(node: &Node, to: NodeId, seal: Vec<u8>) -> Result<SealedSec
 
 /// Asks the control plane nodes that have the new keys.
 async fn fetch(node: &Node, state: &SiteState, rotation: &Rotation) -> Result<SealedSecret, Obstacle> {
-    let seal = seal_record(node)
+    let seal = node
+        .seal_record()
         .ok_or_else(|| wait("the executor has not published its sealing key yet"))?
         .to_bytes();
     let sources = rotation.done.iter().filter_map(|id| state.node(id));

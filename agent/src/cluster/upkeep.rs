@@ -84,8 +84,7 @@ pub async fn run(node: Arc<Node>, shown: watch::Sender<Option<Upkeep>>) {
         let pause = if is_awaited && is_starting { CHECK_AWAITED } else { pause };
         let waits = |due: &Digest| again.is_some_and(|(what, until)| what == *due && Instant::now() < until);
         if let (Some(cluster), Some(requested)) = (cluster, due.filter(|due| !waits(due))) {
-            let done =
-                exec.back_up(&node, BackupRequest { cluster: cluster.clone(), asked: requested }).await;
+            let done = exec.back_up(BackupRequest { cluster: cluster.clone(), asked: requested }).await;
             if node.cancel.is_cancelled() {
                 return;
             }

@@ -2,16 +2,11 @@
 //! no root) or as a separate root process that listens on a socket. Both take the same requests, and both
 //! verify the signatures in a request before they act on it.
 
-use qb_backup::Description;
-use qb_model::Millis;
-use qb_model::statement::SealKeyRecord;
-use qb_model::statement::SignedBytes;
 use std::fs::File;
-use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use qb_backup::Description;
 use qb_exec::{
     AddonRequest, BackupRequest, BindingsRequest, Credential, CredentialRequest, DesiredStateRequest, Exec,
     ExecConfig, ExportRequest, MintRequest, Order, Peers, RemoteError, RemoteExec, RemovalRequest,
@@ -21,12 +16,13 @@ use qb_exec::{
 use qb_model::assignment::{Assignment, Grounds};
 use qb_model::board::Upkeep;
 use qb_model::preflight::survey::Privileged;
-use qb_model::statement::Statement as _;
-use qb_model::{Name, SealKey};
+use qb_model::statement::SignedBytes;
+use qb_model::{Name, NodeId, SealKey, SiteId};
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
+use super::config::Config;
 use super::identity::Identity;
-use super::node::Node;
 
 /// Pause between two status requests to a separate executor while it does not answer or cannot work.
 const RETRY_INTERVAL: Duration = Duration::from_millis(300);
@@ -49,6 +45,10 @@ pub struct ExecutorStatus {
 pub struct Executor {
     kind: Kind,
     status: watch::Sender<ExecutorStatus>,
+    site: SiteId,
+    node: NodeId,
+    /// Cancelled when the agent ends.
+    cancel: CancellationToken,
 }
 
 enum Kind {
@@ -59,30 +59,40 @@ enum Kind {
 }
 
 impl Executor {
-    /// Starts an executor in this process.
-    pub async fn in_process(node: &Node) -> Result<Self> {
-        let secret = Identity::seal_secret(&node.config.state.join("identity"))?;
-        let exec = Exec::open(ExecConfig {
-            root: node.config.state.join("exec"),
-            hold: node.config.hold.clone(),
-            node: Some(node.id()),
-            site: SiteSource::Agent(node.enrolment.site),
-            seal_secret: SealSecret::from_bytes(secret),
-            stand_in: std::env::current_exe().context("cannot find the path of this program's own file")?,
-            units: Units::Children,
-        })
-        .await?;
-        let seal_key = Some(exec.seal_key());
-        let (status, _) =
-            watch::channel(ExecutorStatus { seal_key, waits: String::new(), version: String::new() });
-        Ok(Self { kind: Kind::InProcess(exec), status })
+    /// Starts an executor in this process, or uses the separate one whose socket the configuration names. A separate one
+    /// need not answer yet.
+    pub async fn start(
+        config: &Config,
+        site: SiteId,
+        node: NodeId,
+        cancel: CancellationToken,
+    ) -> Result<Self> {
+        let (kind, seal_key, waits) = if let Some(socket) = &config.exec_socket {
+            let waits = format!("the agent has not contacted the executor at {} yet", socket.display());
+            (Kind::Separate(RemoteExec::new(socket.clone())), None, waits)
+        } else {
+            let secret = Identity::seal_secret(&config.state.join("identity"))?;
+            let exec = Exec::open(ExecConfig {
+                root: config.state.join("exec"),
+                hold: config.hold.clone(),
+                node: Some(node),
+                site: SiteSource::Agent(site),
+                seal_secret: SealSecret::from_bytes(secret),
+                stand_in: std::env::current_exe()
+                    .context("cannot find the path of this program's own file")?,
+                units: Units::Children,
+            })
+            .await?;
+            let seal_key = Some(exec.seal_key());
+            (Kind::InProcess(exec), seal_key, String::new())
+        };
+        let (status, _) = watch::channel(ExecutorStatus { seal_key, waits, version: String::new() });
+        Ok(Self { kind, status, site, node, cancel })
     }
 
-    /// A separate executor process that listens on `socket`. It need not answer yet.
-    pub fn separate(socket: PathBuf) -> Self {
-        let waits = format!("the agent has not contacted the executor at {} yet", socket.display());
-        let (status, _) = watch::channel(ExecutorStatus { seal_key: None, waits, version: String::new() });
-        Self { kind: Kind::Separate(RemoteExec::new(socket)), status }
+    /// See [`ExecutorStatus::seal_key`].
+    pub fn seal_key(&self) -> Option<SealKey> {
+        self.status.borrow().seal_key
     }
 
     /// Version of a separate executor that answers; otherwise empty.
@@ -106,19 +116,52 @@ impl Executor {
         self.status.subscribe()
     }
 
+    /// Requests the status of a separate executor. Returns the pause until the next request; `None` for one in this process.
+    pub async fn refresh_status(&self) -> Option<Duration> {
+        let remote = self.remote()?;
+        let current = match remote.about().await {
+            Ok(about) => {
+                let waits = match about.site {
+                    Ok(site) if site != self.site => format!(
+                        "the executor belongs to site {site}, but this agent belongs to site {}: give both the same enrolment file",
+                        self.site
+                    ),
+                    Ok(_) => about.waits,
+                    Err(why) => why,
+                };
+                ExecutorStatus { seal_key: Some(about.seal_key), waits, version: about.version }
+            }
+            Err(error) => {
+                ExecutorStatus { seal_key: self.seal_key(), waits: error.to_string(), version: String::new() }
+            }
+        };
+        let pause = if current.waits.is_empty() { CHECK_INTERVAL } else { RETRY_INTERVAL };
+        self.status.send_if_modified(|status| {
+            let changed = *status != current;
+            if changed && current.waits.is_empty() {
+                tracing::info!(socket = %remote.socket().display(), "the executor answers and is ready");
+            } else if changed {
+                tracing::warn!("{}", current.waits);
+            }
+            *status = current;
+            changed
+        });
+        Some(pause)
+    }
+
     /// Carries out an order for this node, after the executor has verified its signatures. Returns early when
-    /// the agent ends.
+    /// the agent ends. `own` is the node's signed seal key, which a separate executor needs.
     ///
     /// # Errors
     /// Which step failed, why, and what helps.
     pub async fn carry_out(
         &self,
-        node: &Node,
+        own: Option<SignedBytes>,
         order: (Assignment, Grounds),
         supplies: Supplies,
         progress: watch::Sender<Vec<StepProgress>>,
     ) -> Result<StageDone, StageError> {
-        self.run_order(node, order, supplies, progress, false).await
+        self.run_order(own, order, supplies, progress, false).await
     }
 
     /// Imports the images of an order to upgrade before it is this node's turn. Nothing that runs changes.
@@ -127,17 +170,17 @@ impl Executor {
     /// Which step failed, why, and what helps.
     pub async fn import_ahead(
         &self,
-        node: &Node,
+        own: Option<SignedBytes>,
         order: (Assignment, Grounds),
         supplies: Supplies,
     ) -> Result<(), StageError> {
         let (progress, _) = watch::channel(Vec::new());
-        self.run_order(node, order, supplies, progress, true).await.map(drop)
+        self.run_order(own, order, supplies, progress, true).await.map(drop)
     }
 
     async fn run_order(
         &self,
-        node: &Node,
+        own: Option<SignedBytes>,
         (assignment, grounds): (Assignment, Grounds),
         supplies: Supplies,
         progress: watch::Sender<Vec<StepProgress>>,
@@ -145,14 +188,14 @@ impl Executor {
     ) -> Result<StageDone, StageError> {
         match &self.kind {
             Kind::InProcess(exec) => {
-                let verified = exec.verify(node.id(), assignment, &grounds).map_err(unverified)?;
+                let verified = exec.verify(self.node, assignment, &grounds).map_err(unverified)?;
                 match ahead {
-                    true => exec.import_ahead(verified, supplies, progress, &node.cancel).await,
-                    false => exec.run(verified, supplies, progress, &node.cancel).await,
+                    true => exec.import_ahead(verified, supplies, progress, &self.cancel).await,
+                    false => exec.run(verified, supplies, progress, &self.cancel).await,
                 }
             }
             Kind::Separate(exec) => {
-                let own = seal_record(node).ok_or_else(|| {
+                let own = own.ok_or_else(|| {
                     before_first_step(
                         "contact the executor",
                         self.status.borrow().waits.clone(),
@@ -166,7 +209,7 @@ impl Executor {
                         false => exec.carry_out(order, supplies.bundle, &progress).await,
                     }
                 };
-                until_shutdown(node, run).await
+                self.until_shutdown(run).await
             }
         }
     }
@@ -178,16 +221,15 @@ impl Executor {
     /// Which step failed, why, and what helps.
     pub async fn remove_node(
         &self,
-        node: &Node,
         request: RemovalRequest,
         progress: watch::Sender<Vec<StepProgress>>,
     ) -> Result<(), StageError> {
         match &self.kind {
             Kind::InProcess(exec) => {
                 let verified = exec.verify_removal(request).map_err(unverified)?;
-                exec.remove_node(verified, progress, &node.cancel).await
+                exec.remove_node(verified, progress, &self.cancel).await
             }
-            Kind::Separate(exec) => until_shutdown(node, exec.remove_node(request, &progress)).await,
+            Kind::Separate(exec) => self.until_shutdown(exec.remove_node(request, &progress)).await,
         }
     }
 
@@ -207,13 +249,13 @@ impl Executor {
     ///
     /// # Errors
     /// Which step failed, why, and what helps.
-    pub async fn apply_bindings(&self, node: &Node, request: BindingsRequest) -> Result<(), StageError> {
+    pub async fn apply_bindings(&self, request: BindingsRequest) -> Result<(), StageError> {
         match &self.kind {
             Kind::InProcess(exec) => {
                 let verified = exec.verify_bindings(&request).map_err(unverified)?;
-                exec.apply_bindings(verified, &node.cancel).await
+                exec.apply_bindings(verified, &self.cancel).await
             }
-            Kind::Separate(exec) => until_shutdown(node, exec.apply_bindings(request)).await,
+            Kind::Separate(exec) => self.until_shutdown(exec.apply_bindings(request)).await,
         }
     }
 
@@ -222,17 +264,13 @@ impl Executor {
     ///
     /// # Errors
     /// Which step failed, why, and what helps.
-    pub async fn apply_desired_state(
-        &self,
-        node: &Node,
-        request: DesiredStateRequest,
-    ) -> Result<(), StageError> {
+    pub async fn apply_desired_state(&self, request: DesiredStateRequest) -> Result<(), StageError> {
         match &self.kind {
             Kind::InProcess(exec) => {
                 let verified = exec.verify_desired_state(&request).map_err(unverified)?;
-                exec.apply_desired_state(verified, &node.cancel).await
+                exec.apply_desired_state(verified, &self.cancel).await
             }
-            Kind::Separate(exec) => until_shutdown(node, exec.apply_desired_state(request)).await,
+            Kind::Separate(exec) => self.until_shutdown(exec.apply_desired_state(request)).await,
         }
     }
 
@@ -240,7 +278,7 @@ impl Executor {
     ///
     /// # Errors
     /// Which step failed, why, and what helps. Without a remedy: what is waited for.
-    pub async fn apply_addon(&self, node: &Node, request: AddonRequest) -> Result<(), StageError> {
+    pub async fn apply_addon(&self, request: AddonRequest) -> Result<(), StageError> {
         let exec = self.remote().ok_or_else(|| {
             before_first_step(
                 "apply an add-on",
@@ -248,7 +286,7 @@ impl Executor {
                 "install the package qb-agent",
             )
         })?;
-        until_shutdown(node, exec.apply_addon(request)).await
+        self.until_shutdown(exec.apply_addon(request)).await
     }
 
     /// Creates the secret with which another node joins this node's cluster, sealed for that node.
@@ -277,10 +315,10 @@ impl Executor {
     ///
     /// # Errors
     /// Which step failed, why, and what helps.
-    pub async fn back_up(&self, node: &Node, request: BackupRequest) -> Result<(), StageError> {
+    pub async fn back_up(&self, request: BackupRequest) -> Result<(), StageError> {
         match &self.kind {
-            Kind::InProcess(exec) => exec.back_up(request, &node.cancel).await,
-            Kind::Separate(exec) => until_shutdown(node, exec.back_up(request)).await,
+            Kind::InProcess(exec) => exec.back_up(request, &self.cancel).await,
+            Kind::Separate(exec) => self.until_shutdown(exec.back_up(request)).await,
         }
     }
 
@@ -349,6 +387,19 @@ impl Executor {
             exec.close().await;
         }
     }
+
+    /// Waits for a request to a separate executor, or until the agent shuts down.
+    async fn until_shutdown<T>(
+        &self,
+        request: impl Future<Output = Result<T, RemoteError>>,
+    ) -> Result<T, StageError> {
+        match self.cancel.run_until_cancelled(request).await {
+            Some(done) => done.map_err(remote_error),
+            None => {
+                Err(before_first_step("stop", "the agent is shutting down", "the executor keeps running"))
+            }
+        }
+    }
 }
 
 /// An error that happened before the executor ran the first step.
@@ -360,17 +411,6 @@ fn before_first_step(title: &str, text: impl std::fmt::Display, remedy: &str) ->
 /// Describes a request that an executor in this process refused.
 fn unverified(error: impl std::fmt::Display) -> StageError {
     before_first_step("verify the order", error, "qb audit verify")
-}
-
-/// Waits for a request to a separate executor, or until the agent shuts down.
-async fn until_shutdown<T>(
-    node: &Node,
-    request: impl Future<Output = Result<T, RemoteError>>,
-) -> Result<T, StageError> {
-    match node.cancel.run_until_cancelled(request).await {
-        Some(done) => done.map_err(remote_error),
-        None => Err(before_first_step("stop", "the agent is shutting down", "the executor keeps running")),
-    }
 }
 
 /// Describes an error of a separate executor as a failed step.
@@ -387,80 +427,5 @@ fn remote_error(error: RemoteError) -> StageError {
             error,
             "run `systemctl status qb-exec` on this machine; the agent tries again by itself",
         ),
-    }
-}
-
-/// The node's seal key, signed by the node itself; `None` until the executor has sent the key.
-pub fn seal_record(node: &Node) -> Option<SignedBytes> {
-    let record = SealKeyRecord {
-        v: 1,
-        site: node.enrolment.site,
-        node: node.id(),
-        key: node.seal_key()?,
-        seq: 1,
-        not_after: Millis(u64::from(u32::MAX) * 1_000),
-    };
-    Some(record.sign(&node.identity.key))
-}
-
-impl Node {
-    /// The public key with which others seal secrets for this node; `None` until the executor has sent it.
-    pub fn seal_key(&self) -> Option<SealKey> {
-        self.exec.get().and_then(|exec| exec.status.borrow().seal_key)
-    }
-
-    /// Waits until the executor has sent the node's seal key, or the agent ends.
-    pub async fn wait_seal_key(&self) {
-        let Some(exec) = self.exec.get() else { return };
-        let mut status = exec.link();
-        if status.borrow().seal_key.is_none() {
-            tracing::info!(
-                "waiting for the executor, whose key this node needs before it can ask to be admitted"
-            );
-        }
-        tokio::select! {
-            // The sender lives as long as the node.
-            _ = status.wait_for(|status| status.seal_key.is_some()) => {}
-            () = self.cancel.cancelled() => {}
-        }
-    }
-}
-
-/// Requests the status of a separate executor regularly, for as long as the agent runs.
-pub async fn watch(node: Arc<Node>) {
-    let Some(exec) = node.exec.get() else { return };
-    let Kind::Separate(remote) = &exec.kind else { return };
-    loop {
-        let current = match remote.about().await {
-            Ok(about) => {
-                let waits = match about.site {
-                    Ok(site) if site != node.enrolment.site => format!(
-                        "the executor belongs to site {site}, but this agent belongs to site {}: give both the same enrolment file",
-                        node.enrolment.site
-                    ),
-                    Ok(_) => about.waits,
-                    Err(why) => why,
-                };
-                ExecutorStatus { seal_key: Some(about.seal_key), waits, version: about.version }
-            }
-            Err(error) => {
-                ExecutorStatus { seal_key: node.seal_key(), waits: error.to_string(), version: String::new() }
-            }
-        };
-        let pause = if current.waits.is_empty() { CHECK_INTERVAL } else { RETRY_INTERVAL };
-        exec.status.send_if_modified(|status| {
-            let changed = *status != current;
-            if changed && current.waits.is_empty() {
-                tracing::info!(socket = %remote.socket().display(), "the executor answers and is ready");
-            } else if changed {
-                tracing::warn!("{}", current.waits);
-            }
-            *status = current;
-            changed
-        });
-        tokio::select! {
-            () = node.next_round(pause) => {}
-            () = node.cancel.cancelled() => return,
-        }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! | file | content |
 //! |---|---|
-//! | `node` | the node: identity, site, connections, its copy of the replicated state; requests to other members |
+//! | `node` | the node: identity, site, connections, its copy of the replicated state; requests to other members; its seal key |
 //! | `search` | what a member without a leader has found of its site, and whether it may be recovered there |
 //! | `snapshots` | reads that state without holding a lock |
 //! | `config` | options and configuration file; `config/resolved` fills in the defaults |

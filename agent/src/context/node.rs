@@ -2,7 +2,9 @@
 //! its copy of the replicated state. What only some parts need has a handle of its own, which `daemon.rs`
 //! passes to them.
 
+mod leaderless;
 mod request;
+mod seal_key;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

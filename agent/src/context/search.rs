@@ -9,13 +9,11 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use qb_model::NodeId;
-use qb_model::attest::majority;
 use qb_model::state::SiteState;
 use qb_model::waiting::WaitingOn;
 use tokio::sync::watch;
 
 use super::config::STATE;
-use super::node::Node;
 
 /// A file in the state directory in which an administrator lists IP addresses of members, one on each line.
 pub const PEERS_FILE: &str = "peers";
@@ -261,62 +259,45 @@ impl Search {
         let inner = self.inner.lock();
         inner.from_relay.iter().chain(&inner.knockers).copied().collect()
     }
-}
 
-/// Whether this node knows a leader, and reaches a majority of the voters. A former leader names itself without one.
-pub fn is_led(node: &Node) -> bool {
-    let raft = node.raft();
-    let Some(peers) = node.mesh().map(|mesh| mesh.watch_peers().borrow().clone()) else { return false };
-    let reached = raft.voters.values().filter(|voter| **voter == node.id() || peers.contains_key(voter));
-    raft.leader.is_some() && reached.count() >= majority(raft.voters.len())
-}
+    /// What a member has found; `None` if it has had a leader and seen no stranger since.
+    pub(super) fn finding(&self, state: &SiteState, is_led: bool) -> Option<Finding> {
+        let inner = self.inner.lock();
+        let is_behind = inner.successors.as_ref().is_some_and(|found| found.position > position(state));
+        let at_ports =
+            inner.rounds.iter().flatten().filter(|seen| is_behind || !matches!(seen, Sighting::Newer { .. }));
+        let at_relay =
+            inner.from_relay.first().filter(|_| inner.successors.is_none()).map(|at| Sighting::Unverified {
+                at: *at,
+                why: "a relay names it as a voter, but it has not answered on the knock port".to_owned(),
+            });
+        if let Some(seen) = at_ports.max().cloned().or(at_relay) {
+            return Some(Finding::Seen(seen));
+        }
+        if inner.relay_says_revoked {
+            return Some(Finding::SaidRevoked);
+        }
+        if inner.had_leader || is_led || state.nodes().len() < 2 {
+            return None;
+        }
+        let relays_answered = state.trust().relays().is_empty()
+            || inner.relays_asked.is_some_and(|at| at.elapsed() >= RELAY_ANSWER);
+        Some(if inner.has_knocked && relays_answered { Finding::Nothing } else { Finding::Looking })
+    }
 
-/// What this node has found; `None` if it is no member yet, or has had a leader and seen no stranger since.
-pub fn finding(node: &Node) -> Option<Finding> {
-    if *node.revoked.borrow() {
-        return Some(Finding::Revoked);
-    }
-    let (state, is_led) = (node.site(), is_led(node));
-    state.node(&node.id())?;
-    let inner = node.search.inner.lock();
-    let is_behind = inner.successors.as_ref().is_some_and(|found| found.position > position(&state));
-    let at_ports =
-        inner.rounds.iter().flatten().filter(|seen| is_behind || !matches!(seen, Sighting::Newer { .. }));
-    let at_relay =
-        inner.from_relay.first().filter(|_| inner.successors.is_none()).map(|at| Sighting::Unverified {
-            at: *at,
-            why: "a relay names it as a voter, but it has not answered on the knock port".to_owned(),
-        });
-    if let Some(seen) = at_ports.max().cloned().or(at_relay) {
-        return Some(Finding::Seen(seen));
-    }
-    if inner.relay_says_revoked {
-        return Some(Finding::SaidRevoked);
-    }
-    if inner.had_leader || is_led || state.nodes().len() < 2 {
-        return None;
-    }
-    let relays_answered = state.trust().relays().is_empty()
-        || inner.relays_asked.is_some_and(|at| at.elapsed() >= RELAY_ANSWER);
-    Some(if inner.has_knocked && relays_answered { Finding::Nothing } else { Finding::Looking })
-}
-
-/// Logs what this node has found, unless the last message said the same about any address.
-pub fn log(node: &Node) {
-    let Some(found) = finding(node).filter(|found| !matches!(found, Finding::Revoked | Finding::Looking))
-    else {
-        return;
-    };
-    let is_new = match (node.search.inner.lock().logged.replace(found.clone()), &found) {
-        (Some(Finding::Seen(Sighting::Newer { .. })), Finding::Seen(Sighting::Newer { .. })) => false,
-        (
-            Some(Finding::Seen(Sighting::Unverified { why: before, .. })),
-            Finding::Seen(Sighting::Unverified { why, .. }),
-        ) => before != *why,
-        (before, _) => before.as_ref() != Some(&found),
-    };
-    if is_new {
-        tracing::warn!("{}", found.text());
+    /// Logs a finding, unless the last message said the same about any address.
+    pub(super) fn log(&self, found: Finding) {
+        let is_new = match (self.inner.lock().logged.replace(found.clone()), &found) {
+            (Some(Finding::Seen(Sighting::Newer { .. })), Finding::Seen(Sighting::Newer { .. })) => false,
+            (
+                Some(Finding::Seen(Sighting::Unverified { why: before, .. })),
+                Finding::Seen(Sighting::Unverified { why, .. }),
+            ) => before != *why,
+            (before, _) => before.as_ref() != Some(&found),
+        };
+        if is_new {
+            tracing::warn!("{}", found.text());
+        }
     }
 }
 

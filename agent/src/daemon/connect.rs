@@ -62,10 +62,7 @@ fn instance(node: &Node) -> Result<Instance> {
 }
 
 pub(super) async fn start_exec(node: &Arc<Node>) -> Result<()> {
-    let exec = match &node.config.exec_socket {
-        Some(socket) => Executor::separate(socket.clone()),
-        None => Executor::in_process(node).await?,
-    };
+    let exec = Executor::start(&node.config, node.enrolment.site, node.id(), node.cancel.clone()).await?;
     let _ = node.exec.set(exec);
     Ok(())
 }

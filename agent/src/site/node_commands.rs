@@ -12,7 +12,6 @@ use qb_model::state::Applied;
 use qb_model::statement::{NodeCommand, Statement as _};
 
 use super::proposals::Proposer;
-use crate::context::executor::seal_record;
 use crate::context::node::Node;
 use crate::messages::{Propose, ProposeAnswer};
 
@@ -95,7 +94,7 @@ pub async fn announce(node: Arc<Node>, commands: Arc<NodeCommands>) {
         });
         // The executor may not have sent its key yet. The next round checks again.
         if is_known == Some(false)
-            && let Some(seal_key) = seal_record(&node)
+            && let Some(seal_key) = node.seal_record()
         {
             let hello = NodeResult::Hello { seal_key: seal_key.to_bytes(), address: address.clone() };
             if let Err(why) = commands.submit(None, &hello).await {

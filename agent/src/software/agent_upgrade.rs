@@ -21,7 +21,6 @@ use qb_model::state::SiteState;
 
 use super::bundles;
 use crate::context::events;
-use crate::context::executor::seal_record;
 use crate::context::node::Node;
 use crate::site::node_commands::NodeCommands;
 use crate::site::seats::SeatStatus;
@@ -209,7 +208,7 @@ async fn carry_out(
         .site()
         .agent_grounds(order)
         .ok_or("this node's state lacks the intent that orders the upgrade")?;
-    let own = seal_record(&upgrade.node).ok_or("the executor has not published its sealing key yet")?;
+    let own = upgrade.node.seal_record().ok_or("the executor has not published its sealing key yet")?;
     let file = bundles::get(&upgrade.bundles, &order.bundle)
         .await
         .map_err(|why| format!("cannot get the bundle: {why}"))?;

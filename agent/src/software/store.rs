@@ -15,8 +15,7 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `entry.rs` | one bundle, complete or partial |
-//! | `compressed.rs` | the form of a compressed file |
+//! | `entry.rs` | one bundle: partial, complete or compressed |
 //! | `frames.rs` | compressed chunks as they arrived, to pass them on |
 //! | `bitmap.rs` | a set of chunks |
 //! | `chunk_sources.rs` | decides which chunk to request from which source |
@@ -25,7 +24,6 @@
 
 pub mod bitmap;
 pub mod chunk_sources;
-mod compressed;
 mod entry;
 mod frames;
 pub mod placement;
@@ -41,11 +39,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
-use qb_drivers::bundle::{BACKUP_HEAD_BYTES, BUNDLE_BYTES, BundleError, HEAD_BYTES, VerifiedHead};
+use qb_drivers::bundle::{BACKUP_HEAD_BYTES, BUNDLE_BYTES, HEAD_BYTES, VerifiedHead};
 use qb_model::{Digest, PublicKey};
 
 use crate::context::files::{self, FileError};
-pub use entry::{Partial, StoredBundle};
+pub use entry::{BlobError, Partial, StoredBundle};
 use frames::Frames;
 use retention::Uses;
 
@@ -57,29 +55,6 @@ const RESERVED_BYTES: u64 = 256 << 20;
 const AGING: [&str; 4] = ["qbb", "qbz", "part", "fetched"];
 /// The file that [`Blobs::compress`] writes, and then renames.
 const COMPRESSING: &str = "compressing";
-
-/// Why a bundle cannot be stored.
-#[derive(Debug, thiserror::Error)]
-pub enum BlobError {
-    /// The disk cannot be read or written.
-    #[error(transparent)]
-    File(#[from] FileError),
-    /// The bundle is damaged or not signed by an accepted publisher.
-    #[error(transparent)]
-    Bundle(#[from] BundleError),
-    /// There is not enough free space.
-    #[error(
-        "the bundle needs {need} MiB more on the disk of {path}, {free} MiB are free: make room, `df -h {path}` shows where"
-    )]
-    Room {
-        /// The required space in MiB, including a reserve.
-        need: u64,
-        /// The free space in MiB.
-        free: u64,
-        /// The folder.
-        path: String,
-    },
-}
 
 /// The folder with the bundles. Clones share it.
 #[derive(Debug, Clone)]
@@ -290,7 +265,7 @@ impl Blobs {
             let arrived = file.metadata()?.modified()?;
             let to =
                 OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-            compressed::write(&StoredBundle::whole(file, false)?, head, &to)?;
+            StoredBundle::whole(file, false)?.write_compressed(head, &to)?;
             to.set_modified(arrived)
         };
         if let Err(error) = write() {

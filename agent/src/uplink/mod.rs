@@ -41,7 +41,6 @@ pub use route::{RelayRoute, RouteError};
 use table::{MAX_RELAYS, Uplinks};
 
 use crate::context::node::Node;
-use crate::context::search;
 use crate::membership::roster::SMALL_SITE;
 use holders::View;
 use link::Link;
@@ -156,7 +155,7 @@ impl LinkManager {
     fn search(&mut self, role: Role, relays: &BTreeMap<PublicKey, String>) {
         let node = &self.uplink.node;
         let members = u32::try_from(node.site().nodes().len()).unwrap_or(u32::MAX);
-        if role != Role::Member || members < 2 || (search::is_led(node) && !node.connected().is_empty()) {
+        if role != Role::Member || members < 2 || (node.is_led() && !node.connected().is_empty()) {
             self.searched = Instant::now();
         } else if self.searched.elapsed() >= SEARCH_EVERY + SEARCH_PER_MEMBER * members {
             self.searched = Instant::now();

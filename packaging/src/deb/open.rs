@@ -2,9 +2,8 @@
 
 use super::{CONTROL_NAME, Control, DATA_NAME, VERSION, VERSION_NAME, head, sum_line};
 use crate::error::VendorError;
+use crate::parts::{Identity, Part, Pieces, Span};
 use crate::spec::Arch;
-use crate::vendor::{Identity, Pieces};
-use crate::verify::{Part, Span};
 use crate::{SITE_DIR, SITE_FILE, SITE_MODE, ar, gzip, limits, spec, tar};
 use std::io;
 use std::ops::Range;

@@ -7,13 +7,14 @@ use qb_portal::view::{OrgSiteView, SiteClaim};
 
 use super::fleet_entries::read_json;
 use super::fleet_restore::signer;
-use super::orgs::{check_org_key, site_view};
+use super::org_keys::check_org_key;
 use super::quota;
 use super::register::refused;
 use crate::claims::Claim;
 use crate::clock::{millis, now};
 use crate::limits::{CLAIM_BYTES, CLAIM_PROOF_AGE};
 use crate::relay::Relay;
+use crate::site::LiveSite;
 use crate::this_instance::Note;
 
 /// Adds or renews the claim of a request, and returns the sites that its key has in the org.
@@ -42,4 +43,8 @@ pub(super) async fn claim(relay: &Relay, request: Request) -> Answer<Vec<OrgSite
     relay.instance.iter().for_each(|instance| instance.tell(Note::Claim(claim.clone())));
     relay.claims.add(claim);
     Ok(sites)
+}
+
+pub(super) fn site_view(site: &LiveSite) -> OrgSiteView {
+    OrgSiteView { id: site.id(), name: site.name.clone(), connected: site.links.gateway().is_some() }
 }

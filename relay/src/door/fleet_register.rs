@@ -1,24 +1,23 @@
 //! Registers fleets, and the sites that a fleet lists before they are founded.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::extract::Request;
 use qb_model::fleet::bootstrap;
 use qb_model::fleet::log::FleetLog;
-use qb_model::{Millis, Name, PublicKey, SiteId};
+use qb_model::{Millis, PublicKey, SiteId};
 use qb_portal::Answer;
 use qb_portal::limits::FLEET_BATCH;
 use qb_portal::view::{FleetCharters, FleetRegistration, FleetView, Problem, RegisteredView};
 
+use super::fleet_create::find_or_create;
 use super::fleet_entries::{read_json, read_upload, refusal};
 use super::observe;
-use super::orgs::check_org_key;
-use super::register::{check_room, count_signup, may_register, refused};
+use super::register::{check_room, refused};
 use crate::clock::now;
 use crate::fleet::LiveFleet;
 use crate::limiter::limited_address;
-use crate::limits::{FLEET_SMALL_BYTES, FLEETS_ORG};
+use crate::limits::FLEET_SMALL_BYTES;
 use crate::relay::Relay;
 use crate::scope::Scope;
 use crate::site::packed::PackedSite;
@@ -44,48 +43,6 @@ pub(super) async fn create(relay: &Relay, request: Request) -> Answer<FleetView>
     let founders = Vec::from_iter(keys.filter(is_full));
     let new = NewFleet { id, org, entry, founders, now, is_restoring: false };
     Ok(find_or_create(relay, new, from).await?.view())
-}
-
-/// The error for keys that may not create a fleet. It has the same words whether the org exists or not.
-pub(super) fn no_member(org: &Name) -> Problem {
-    let detail = format!("No key that signed may create a fleet in the org {org} at this relay.");
-    refused(detail, "ask an owner of the org or the relay's operator for an invitation")
-}
-
-/// The stored fleet with this id, which is created if one of its `founders` may do that. `from` is the address under which the
-/// client is limited.
-pub(super) async fn find_or_create(
-    relay: &Relay,
-    mut new: NewFleet,
-    from: Option<IpAddr>,
-) -> Answer<Arc<LiveFleet>> {
-    let (id, org) = (new.id, new.org.clone());
-    let _turn = relay.registry.lock().await;
-    relay.fleets.load(&relay.store, id).await?;
-    if relay.fleets.stored(id).is_none() {
-        let known = relay.store.org(&org).await?;
-        new.founders.retain(|key| known.as_ref().is_none_or(|row| check_org_key(relay, row, key).is_ok()));
-        if new.founders.is_empty() || !may_register(relay, &org, known.as_ref(), &new.founders).await? {
-            return Err(no_member(&org));
-        }
-        if relay.fleets.all_stored().iter().filter(|fleet| fleet.org == org).count() >= FLEETS_ORG {
-            let detail = format!("The org {org} already has {FLEETS_ORG} fleets.");
-            return Err(refused(detail, "ask the relay's operator to remove one"));
-        }
-        if known.is_none() {
-            count_signup(relay, from)?;
-        }
-        if !relay.store.create_fleet(new).await? {
-            return Err(no_member(&org));
-        }
-        relay.fleet_changed(id).await?;
-        tracing::info!(fleet = %id, %org, "a fleet is registered");
-    }
-    let fleet = relay.fleets.stored(id).map_or_else(|| relay.fleets.require(id), Ok)?;
-    if fleet.org != org {
-        return Err(refused("This fleet belongs to another org at this relay.", "name that org with --org"));
-    }
-    Ok(fleet)
 }
 
 /// Registers the sites of a request. After an error, those before it stay registered, and the request can be repeated.

@@ -20,9 +20,9 @@ use qb_portal::fleet_move::restore_nonce;
 use qb_portal::view::{FleetPartialLog, FleetRestore, FleetView, Problem};
 
 use super::fleet_checkpoints::refused_checkpoint;
+use super::fleet_create::{find_or_create, no_member};
 use super::fleet_entries::{Room, check_quota, refusal};
-use super::fleet_register::{find_or_create, no_member};
-use super::orgs::check_org_key;
+use super::org_keys::check_org_key;
 use super::register::refused;
 use crate::relay::Relay;
 use crate::store::{LiveEntries, NewCheckpoint, NewFleet, RESTORING};

@@ -9,6 +9,7 @@
 //! | `sso_refresh` | has sites fetch a provider's new key, and waits for it |
 //! | `rights` | which sites a session may see, and who it is there |
 //! | `orgs` | keys and invitations of an org; removal of a site |
+//! | `org_keys` | whether a key may still act for its org |
 //! | `invitations` | how a key joins an org |
 //! | `join` | invitation links for the people of a site |
 //! | `quota` | what an org may use |
@@ -17,6 +18,7 @@
 //! | `tunnel` | tunnels to clusters |
 //! | `register` `claim` | registration of sites |
 //! | `fleets` `fleet_entries` `fleet_register` `bundles` | what people of a fleet read, append, register and upload |
+//! | `fleet_create` | creates a fleet in an org |
 //! | `fleet_restore` `fleet_archive` | takes a log that the relay has lost or never had, and then its archive |
 //! | `downloads` | downloads of agent packages |
 //! | `repository` | the published folder: signed repositories and `install.sh` |
@@ -28,6 +30,7 @@ mod claim;
 pub(crate) mod downloads;
 mod fleet_archive;
 mod fleet_checkpoints;
+mod fleet_create;
 mod fleet_entries;
 mod fleet_register;
 mod fleet_restore;
@@ -38,6 +41,7 @@ mod join;
 pub(crate) mod line;
 mod login;
 pub(crate) mod observe;
+pub(crate) mod org_keys;
 pub(crate) mod orgs;
 mod quota;
 mod reads;

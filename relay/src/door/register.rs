@@ -20,7 +20,7 @@ use qb_portal::Answer;
 use qb_portal::view::{Problem, RegisteredView, Registration};
 
 use super::observe;
-use super::orgs::check_org_key;
+use super::org_keys::check_org_key;
 use crate::clock::now;
 use crate::counters::Limit;
 use crate::limiter::{Full, Rate, limited_address, over_quota, too_many};

@@ -16,7 +16,7 @@ use crate::config::Signup;
 use crate::limits::SSO_PROVIDERS;
 use crate::relay::Relay;
 use crate::site::LiveSite;
-use crate::sso::client_of;
+use crate::sso_clients::client_of;
 use crate::store::OrgSeniority;
 
 /// An org with its sites that trust the client of a token.

@@ -15,7 +15,7 @@ use qb_portal::view::Problem;
 use super::end::{LinkEnd, link_end};
 use super::request::{self, LinkRequest};
 use crate::clock::now;
-use crate::door::orgs::is_key_of_site;
+use crate::door::org_keys::is_key_of_site;
 use crate::door::register::check_room;
 use crate::fleet::LiveFleet;
 use crate::limiter::Slot;

@@ -11,8 +11,8 @@ use hyper::body::{Body as _, Incoming};
 use hyper::client::conn::http1;
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
-use qb_portal::view::Problem;
-use qb_portal::{Answer, Upload};
+use qb_portal::view::{AuditExport, Problem};
+use qb_portal::{Answer, Upload, paths};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
@@ -144,6 +144,16 @@ pub(crate) async fn collect(mut file: Upload, most: usize) -> Answer<Vec<u8>> {
         Ok(bytes)
     };
     timeout(PUSH, read).await.map_err(|_| unreachable_site("the download takes too long"))?
+}
+
+/// Up to `limit` audit records of a site, from number `from` on.
+pub(crate) async fn fetch_audit(site: &LiveSite, from: u64, limit: u32) -> Answer<AuditExport> {
+    fetch(site, LinkRequest::get(paths::audit(&site.id().to_string(), from, limit)), ASK_LONG).await
+}
+
+/// Whether a site could not answer, so that a copy may.
+pub(crate) fn is_unavailable(problem: &Problem) -> bool {
+    problem.code == qb_portal::error::code::UNAVAILABLE
 }
 
 fn unreachable_site(why: &str) -> Problem {

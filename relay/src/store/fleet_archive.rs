@@ -7,9 +7,11 @@ use qb_model::fleet::entry::SignedEntry;
 use qb_model::fleet::log::FleetLog;
 use qb_model::{Digest, PublicKey};
 
-use super::fleets::RESTORING;
 use super::sql::{Db, Row, damaged, values};
 use super::{Store, StoreError};
+
+/// The time of creation of a fleet whose log has not arrived in full.
+pub(crate) const RESTORING: u64 = 0;
 
 /// The entries that a compacted log holds.
 pub(crate) struct LiveEntries {

@@ -3,13 +3,10 @@
 use qb_model::{Digest, Name, PublicKey, SiteId};
 use qb_portal::view::OrgRole;
 
-use super::fleet_archive::{NewCheckpoint, put_checkpoint, put_live};
+use super::fleet_archive::{NewCheckpoint, RESTORING, put_checkpoint, put_live};
 use super::orgs::{self, put_org};
 use super::sql::{Db, Row, values};
 use super::{Store, StoreError};
-
-/// The time of creation of a fleet whose log has not arrived in full.
-pub(crate) const RESTORING: u64 = 0;
 
 /// How much is stored of a fleet.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

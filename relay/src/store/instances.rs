@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use qb_model::SiteId;
 
 use super::postgres::CHANNEL;
-use super::sites::revise;
+use super::site_rows::revise;
 use super::sql::{Db, Row, damaged, values};
 use super::{Store, StoreError};
 use crate::limits::INSTANCE_SILENCE;

@@ -6,6 +6,7 @@
 //! | `sql` `sqlite` `postgres` | what both databases have in common, and each of them |
 //! | `hosts` `primary` | connections to PostgreSQL's hosts; which of them accepts writes |
 //! | `orgs` `sites` `trust` `outbox` `sessions` `channels` `signed_copies` `fleets` `reports` `bundles` | the queries |
+//! | `site_rows` | a site's revision and views, shared by several files of queries |
 //! | `snapshots` | what was verified of each site, so that a start need not verify it again |
 //! | `pool` | what sites have in common, held once in memory |
 //! | `recent` | what is known of each outbox without a query |
@@ -27,6 +28,7 @@ mod recent;
 mod reports;
 mod sessions;
 mod signed_copies;
+mod site_rows;
 mod sites;
 mod snapshots;
 mod sql;
@@ -46,16 +48,18 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::limits::{DATABASE_CONNECTIONS, DATABASE_QUEUE};
 
 pub(crate) use channels::ChannelRow;
-pub(crate) use fleet_archive::{LiveEntries, NewCheckpoint};
-pub(crate) use fleets::{FleetRevision, NewEntry, NewFleet, RESTORING};
+pub(crate) use fleet_archive::{LiveEntries, NewCheckpoint, RESTORING};
+pub(crate) use fleets::{FleetRevision, NewEntry, NewFleet};
 pub(crate) use orgs::{KeyChange, OrgRow};
-pub(crate) use outbox::{Due, Item, NewItem, NewReceipt, PutReceipt};
+pub(crate) use outbox::{NewItem, NewReceipt, PutReceipt};
 pub(crate) use postgres::Server;
 use recent::Recent;
+pub(crate) use recent::{Due, Item};
 pub(crate) use reports::NewReport;
 pub(crate) use sessions::{OrgSeniority, SessionRow};
 pub(crate) use signed_copies::{NewRecord, StateLabel};
-pub(crate) use sites::{CLAIMED, NewSite, Revision, SiteRow, ViewRow};
+pub(crate) use site_rows::{Revision, ViewRow};
+pub(crate) use sites::{CLAIMED, NewSite, SiteRow};
 pub(crate) use snapshots::{SharedPeople, Snapshot, SnapshotRow, Source};
 use sql::Db;
 pub(crate) use trust::SharedEntries;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use qb_model::limits::{ISSUED_AHEAD_MS, LIFETIME_MANY_MS};
 use qb_model::{Digest, IntentId, NodeId, SiteId};
 
-use super::recent::ENVELOPE_BYTES;
+use super::recent::{Due, ENVELOPE_BYTES, Item};
 use super::signed_copies::{NewRecord, append};
 use super::sql::{Db, Row, values};
 use super::{Store, StoreError};
@@ -34,31 +34,6 @@ pub(crate) enum PutReceipt {
     Stored { record_bytes: usize },
     /// This final receipt was there before.
     Held(Vec<u8>),
-}
-
-/// An intent that has to be delivered.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Due {
-    pub(crate) digest: Digest,
-    /// Whether the site reported that it needs more signatures, so that another receipt will follow.
-    pub(crate) waits: bool,
-    /// The size of its envelope, which grows with each signature.
-    pub(crate) bytes: u64,
-}
-
-/// An intent in the outbox.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Item {
-    pub(crate) digest: Digest,
-    pub(crate) envelope: Vec<u8>,
-    pub(crate) queued: u64,
-    pub(crate) expires: u64,
-    /// The gateway that received it last, and when.
-    pub(crate) handed: Option<(NodeId, u64)>,
-    /// The gateway's answer, which is not signed.
-    pub(crate) last_result: Option<String>,
-    /// The site's receipt, verified when it came.
-    pub(crate) receipt: Option<Vec<u8>>,
 }
 
 /// The columns of an [`Item`].

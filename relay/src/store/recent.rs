@@ -8,11 +8,35 @@ use std::collections::BTreeMap;
 
 use qb_model::{Digest, NodeId, SiteId};
 
-use super::outbox::{Due, Item};
 use crate::scope::Scope;
 
 /// Bytes of an envelope that stays in memory. Most have less than 1,000.
 pub(super) const ENVELOPE_BYTES: usize = 2_048;
+
+/// An intent that has to be delivered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Due {
+    pub(crate) digest: Digest,
+    /// Whether the site reported that it needs more signatures, so that another receipt will follow.
+    pub(crate) waits: bool,
+    /// The size of its envelope, which grows with each signature.
+    pub(crate) bytes: u64,
+}
+
+/// An intent in the outbox.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Item {
+    pub(crate) digest: Digest,
+    pub(crate) envelope: Vec<u8>,
+    pub(crate) queued: u64,
+    pub(crate) expires: u64,
+    /// The gateway that received it last, and when.
+    pub(crate) handed: Option<(NodeId, u64)>,
+    /// The gateway's answer, which is not signed.
+    pub(crate) last_result: Option<String>,
+    /// The site's receipt, verified when it came.
+    pub(crate) receipt: Option<Vec<u8>>,
+}
 
 /// The latest intent of a site whose other intents are all done.
 struct Latest {

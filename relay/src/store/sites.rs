@@ -6,21 +6,13 @@ use qb_model::{Digest, Millis, Name, PublicKey, SiteId};
 use qb_portal::view::OrgRole;
 
 use super::orgs::{self, put_org};
-use super::signed_copies::part;
+use super::site_rows::{ROSTER_LAST, Revision, ViewRow, read_views, revise};
 use super::sql::{Db, values};
 use super::{Snapshot, Store, StoreError, snapshots, trust};
 
 /// What is stored in place of a signed registration for a site that a claim for its fleet has registered, until that fleet
 /// turns out to list it.
 pub(crate) const CLAIMED: &[u8] = b"claimed";
-
-/// Tells one stored state of a site from another.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Revision {
-    /// When it was registered first. That changes if it is removed and registered again.
-    pub(crate) made: u64,
-    pub(super) changes: u64,
-}
 
 /// A site as it is stored.
 pub(crate) struct SiteRow {
@@ -32,9 +24,6 @@ pub(crate) struct SiteRow {
     /// Whether the database has less of trust log or roster than the caller, because it has lost commits.
     pub(crate) is_behind: bool,
 }
-
-/// Name, JSON and time of a view.
-pub(crate) type ViewRow = (String, Vec<u8>, u64);
 
 /// A site that registers.
 pub(crate) struct NewSite {
@@ -50,11 +39,6 @@ pub(crate) struct NewSite {
     pub(crate) now: u64,
 }
 
-/// Counts a change of a site, and locks its row. False if there is no such site.
-pub(super) fn revise(db: &mut Db<'_>, site: SiteId) -> Result<bool, StoreError> {
-    Ok(db.execute("UPDATE sites SET revision = revision + 1 WHERE id = ?1", values![site])? > 0)
-}
-
 /// Deletes a site with all its rows, and the shared entries and people that only it had.
 pub(super) fn delete_site(db: &mut Db<'_>, site: SiteId) -> Result<(), StoreError> {
     // Two removals at once would each leave the shared entries to the other's site.
@@ -65,9 +49,6 @@ pub(super) fn delete_site(db: &mut Db<'_>, site: SiteId) -> Result<(), StoreErro
     trust::release(db, newest)?;
     snapshots::release(db)
 }
-
-/// The number of the last entry of the roster of the site `?1`.
-pub(super) const ROSTER_LAST: &str = "SELECT coalesce(max(number), 0) FROM roster WHERE site = ?1";
 
 impl Store {
     /// All sites.
@@ -268,13 +249,4 @@ fn read_site(
     }
     let revision = Revision { made: head.number(1)?, changes: head.number(2)? };
     Ok(Some(SiteRow { org: head.text(0)?, revision, charter: head.bytes(3)?, trust: log, roster, is_behind }))
-}
-
-pub(super) fn read_views(db: &mut Db<'_>, site: SiteId, after: u64) -> Result<Vec<ViewRow>, StoreError> {
-    // Audit records and the attestation are left out by their names, which the index has, so that their rows are not read.
-    let sql = "SELECT part, json, at_ms FROM views
-               WHERE site = ?1 AND part NOT BETWEEN ?3 AND ?4 AND part <> 'attestation' AND at_ms > ?2";
-    db.all(sql, values![site, after, part(0), part(u64::MAX)], |row| {
-        Ok((row.text(0)?, row.bytes(1)?, row.number(2)?))
-    })
 }

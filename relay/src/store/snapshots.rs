@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use sha2::{Digest as _, Sha256};
 
 use super::pool::Pool;
-use super::sites::{ROSTER_LAST, read_views};
+use super::site_rows::{ROSTER_LAST, read_views};
 use super::sql::{Db, Row, values};
 use super::{Revision, SharedEntries, Store, StoreError, ViewRow, trust};
 

@@ -13,7 +13,7 @@ use qb_model::trust::{TrustEntry, has_head};
 use qb_model::{Digest, SiteId};
 
 use super::StoreError;
-use super::sites::revise;
+use super::site_rows::revise;
 use super::sql::{Db, Row, damaged, values};
 
 mod shared;

@@ -177,6 +177,19 @@ pub fn public_key(text: &str) -> Result<qb_model::PublicKey, qb_model::IdError> 
     bare.trim_end_matches('=').replace('+', "-").replace('/', "_").parse()
 }
 
+/// Public keys, separated by commas. They are one value, so that a key that begins with a hyphen is not read as a
+/// flag.
+#[derive(Debug, Clone)]
+pub struct Keys(pub Vec<qb_model::PublicKey>);
+
+impl std::str::FromStr for Keys {
+    type Err = qb_model::IdError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        text.split(',').map(public_key).collect::<Result<_, _>>().map(Self)
+    }
+}
+
 /// A duration in milliseconds, or the most that fit.
 pub(crate) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)

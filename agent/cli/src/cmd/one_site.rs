@@ -1,10 +1,16 @@
-//! The one way in which [`Work`] is carried out at one site.
+//! The one way in which [`Work`] is carried out at one site. The `mod.rs` of each noun calls this file, so this file
+//! must not call them.
 
 use qb_model::action::Action;
 use qb_orders::Request;
 
+use super::alert::{channel, rules, silence};
+use super::backup::target;
+use super::bundle::trust;
+use super::cluster::{addon, adopt, attach, create, grant, group, options, registry, rotate, upgrade, whole};
+use super::node::{label, maintain, ntp};
+use super::planning;
 use super::work::{Source, Work};
-use super::{agent, alert, backup, bundle, cluster, node, planning, policy, sso};
 use crate::change::Change;
 use crate::context::Ctx;
 use crate::context::session::Session;
@@ -24,20 +30,20 @@ pub(super) async fn carry_out(
     match work {
         Work::Request(request) => Box::pin(request_at(session, *request, source)).await,
         Work::WithSecret(it) if matches!(it.action, Action::BackupTargetSet(_)) => {
-            Box::pin(backup::target::add(session, &it)).await
+            Box::pin(target::add(session, &it)).await
         }
-        Work::WithSecret(it) => Box::pin(alert::channel::add(session, &it)).await,
-        Work::Registries(parts) => Box::pin(cluster::registry::sign::all(session, &parts)).await,
+        Work::WithSecret(it) => Box::pin(channel::add(session, &it)).await,
+        Work::Registries(parts) => Box::pin(registry::sign::all(session, &parts)).await,
         Work::Manifest(cluster, addon, own) => {
             let manifest = Box::pin(own.lines(session, (&cluster, &addon))).await?;
             Box::pin(action_at(session, Action::ClusterAddonSet { cluster, addon, manifest })).await
         }
         Work::Application(input) => Box::pin(input.set(session)).await,
         Work::Adopt(cluster, nodes) => {
-            let args = cluster::adopt::AdoptArgs { cluster, nodes, bundle: None };
-            Box::pin(cluster::adopt::adopt(session, args)).await
+            let args = adopt::AdoptArgs { cluster, nodes, bundle: None };
+            Box::pin(adopt::adopt(session, args)).await
         }
-        Work::SingleSignOn(settings) => Box::pin(sso::set::run(session, *settings)).await,
+        Work::SingleSignOn(settings) => Box::pin(super::sso::set::run(session, *settings)).await,
     }
 }
 
@@ -49,23 +55,23 @@ pub(super) async fn run(ctx: &Ctx, work: Work) -> Result<(), CliError> {
 async fn request_at(session: &mut Session<'_>, request: Request, source: &Source) -> Result<(), CliError> {
     match request {
         Request::Do(action) => Box::pin(action_at(session, action)).await,
-        Request::CreateCluster(new) => cluster::create::create(session, new, source).await,
-        Request::UpgradeCluster(wanted) => cluster::upgrade::run(session, wanted, source).await,
+        Request::CreateCluster(new) => create::create(session, new, source).await,
+        Request::UpgradeCluster(wanted) => upgrade::run(session, wanted, source).await,
         Request::SetAddon(wanted) => {
-            cluster::addon::set::set(session, &wanted, source.bundle.as_deref(), &source.mirror).await
+            addon::set::set(session, &wanted, source.bundle.as_deref(), &source.mirror).await
         }
         Request::UpgradeAddons { cluster, addons } => {
-            cluster::addon::upgrade::run(session, &cluster, &addons, &source.mirror).await
+            addon::upgrade::run(session, &cluster, &addons, &source.mirror).await
         }
-        Request::SetOptions { ref cluster, .. } => cluster::options::set(session, cluster, &request).await,
-        Request::Attach(wanted) => cluster::attach::run(session, wanted, false).await,
-        Request::LabelNode { node, labels } => node::label::label(session, &node, labels).await,
-        Request::SetNtp { node, servers } => node::ntp::run(session, &node, servers).await,
-        Request::SetPolicy(changes) => policy::set::run(session, changes).await,
-        Request::Maintain(wanted) => node::maintain::order(session, wanted).await,
-        Request::StopUpgrade(Some(name)) => cluster::upgrade::halt(session, &name).await,
-        Request::StopUpgrade(None) => agent::upgrade::stop(session).await,
-        Request::SetThresholds(wanted) => alert::rules::set(session, wanted).await,
+        Request::SetOptions { ref cluster, .. } => options::set(session, cluster, &request).await,
+        Request::Attach(wanted) => attach::run(session, wanted, false).await,
+        Request::LabelNode { node, labels } => label::label(session, &node, labels).await,
+        Request::SetNtp { node, servers } => ntp::run(session, &node, servers).await,
+        Request::SetPolicy(changes) => super::policy::set::run(session, changes).await,
+        Request::Maintain(wanted) => maintain::order(session, wanted).await,
+        Request::StopUpgrade(Some(name)) => upgrade::halt(session, &name).await,
+        Request::StopUpgrade(None) => super::agent::upgrade::stop(session).await,
+        Request::SetThresholds(wanted) => rules::set(session, wanted).await,
         Request::UpgradeAgents { .. } => {
             let order = planning::order(&request, &planning::site(session).await?)?;
             Box::pin(action_at(session, order.action)).await
@@ -81,22 +87,22 @@ async fn action_at(session: &mut Session<'_>, action: Action) -> Result<(), CliE
         | Action::ClusterDelete { cluster }
         | Action::ClusterRelease { cluster }
         | Action::ClusterManage { cluster, .. } => {
-            return cluster::whole::run(session, &cluster, action).await;
+            return whole::run(session, &cluster, action).await;
         }
         Action::ClusterRotateCa { cluster, .. } | Action::ClusterRotationPause { cluster, .. } => {
-            return cluster::rotate::run(session, &cluster, action).await;
+            return rotate::run(session, &cluster, action).await;
         }
         Action::ClusterGroupSet(qb_model::action::NodeGroup { cluster, name, .. })
         | Action::ClusterGroupRemove { cluster, name } => {
-            return cluster::group::change(session, (&cluster, &name), action).await;
+            return group::change(session, (&cluster, &name), action).await;
         }
         Action::ClusterAddonRemove { cluster, addon } => {
-            return cluster::addon::remove(session, (&cluster, &addon), action).await;
+            return addon::remove(session, (&cluster, &addon), action).await;
         }
-        Action::BackupSchedule(_) => return backup::target::set_schedule(session, action).await,
-        Action::ClusterGrant(grant) => cluster::grant::warn(session, &grant).await,
-        Action::AlertSilence(it) => alert::silence::check(session, (&it.rule, &it.subject)).await?,
-        Action::AlertUnsilence { rule, subject } => alert::silence::check(session, (&rule, &subject)).await?,
+        Action::BackupSchedule(_) => return target::set_schedule(session, action).await,
+        Action::ClusterGrant(grant) => grant::warn(session, &grant).await,
+        Action::AlertSilence(it) => silence::check(session, (&it.rule, &it.subject)).await?,
+        Action::AlertUnsilence { rule, subject } => silence::check(session, (&rule, &subject)).await?,
         Action::ClusterAddonSet { cluster, addon, .. } => {
             done = Some(format!("add-on {addon} of {cluster} is set"));
             next = Some(format!("qb cluster addon list {cluster}"));
@@ -110,7 +116,7 @@ async fn action_at(session: &mut Session<'_>, action: Action) -> Result<(), CliE
         }
         Action::RecoverySet { .. } => next = Some("qb recovery show".to_owned()),
         Action::PublisherRemove { key } => {
-            Box::pin(bundle::trust::warn_of_use_at_site(session, &key)).await;
+            Box::pin(trust::warn_of_use_at_site(session, &key)).await;
             next = Some("qb bundle list".to_owned());
         }
         Action::PublisherAdd { .. } | Action::BundleFloor { .. } => {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
+use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::args::Format;
@@ -11,6 +12,7 @@ use crate::context::Ctx;
 use crate::context::session::Session;
 use crate::error::CliError;
 use crate::out::redraw::Redraw;
+use crate::out::table::Table;
 use crate::out::waiting;
 
 use super::reconnect::{MAX_OUTAGE, reconnect};
@@ -56,6 +58,21 @@ pub fn print_once<T: Serialize>(ctx: &Ctx, shown: &Listing<T>, list: bool) -> Re
         ctx.out.hint(footer);
     }
     Ok(())
+}
+
+/// Prints a list: as the table, or as its named documents. `if_empty` is the hint for an empty one.
+///
+/// # Errors
+/// stdout is closed.
+pub fn print_list(
+    ctx: &Ctx,
+    table: &Table,
+    items: Vec<(String, Value)>,
+    if_empty: &str,
+) -> Result<(), CliError> {
+    let text = if items.is_empty() { String::new() } else { ctx.out.render(table) };
+    let footer = items.is_empty().then(|| if_empty.to_owned());
+    print_once(ctx, &Listing { items, text, footer, lines: Vec::new() }, true)
 }
 
 /// Fetches and prints a listing once, or with `--watch` until Ctrl-C.

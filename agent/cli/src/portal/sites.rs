@@ -14,7 +14,8 @@ use crate::context::Ctx;
 use crate::error::CliError;
 use crate::local::fleets::{self, FleetConfig};
 use crate::local::keyfile::Kind;
-use crate::proof::verified::{Need, Snapshot, Source};
+use crate::proof::source::Source;
+use crate::proof::verified::{Need, Snapshot};
 use crate::sentence::short_key;
 
 /// A site, and the way to it.

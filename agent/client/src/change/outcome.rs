@@ -4,7 +4,10 @@ use qb_model::words::span;
 use qb_portal::view::{IntentState, IntentView};
 
 use crate::error::{Error, sentence};
-use crate::text::now;
+use crate::text::{clean, now};
+
+/// The `reason` of the error for an order that is queued.
+const QUEUED: &str = "queued";
 
 /// Turns the state of an intent into a result.
 ///
@@ -23,7 +26,7 @@ pub fn verdict(view: &IntentView) -> Result<(), Error> {
                 None => error,
             })
         }
-        IntentState::Pending if view.queued => Err(super::queue::still_queued(view)),
+        IntentState::Pending if view.queued => Err(still_queued(view)),
         IntentState::Pending => {
             let waits = view.waiting_on.as_ref().map(|w| w.text.clone());
             let text = waits.unwrap_or_else(|| "needs more signatures".to_owned());
@@ -45,4 +48,23 @@ pub fn verdict(view: &IntentView) -> Result<(), Error> {
             Err(Error::still_going(text).remedy(format!("qb intent send {id}")))
         }
     }
+}
+
+/// The error that ends a command while its order is queued.
+fn still_queued(view: &IntentView) -> Error {
+    let left = view.approvals.as_ref().map(|it| format!(" It expires in {}.", span(it.ends.since(now()))));
+    let text = cause(view) + &left.unwrap_or_default();
+    let remedy = format!("qb site queue; to withdraw it: qb intent withdraw {}", view.id);
+    Error { reason: Some(QUEUED.to_owned()), ..Error::still_going(text).remedy(remedy) }
+}
+
+/// Whether this is that error.
+pub(super) fn is_queued(error: &Error) -> bool {
+    error.code() == QUEUED
+}
+
+/// Why the order waits, as a sentence.
+pub(super) fn cause(view: &IntentView) -> String {
+    let why = view.waiting_on.as_ref().map_or("is queued behind another order", |wait| wait.text.as_str());
+    sentence(&format!("The order {}", clean(why)))
 }

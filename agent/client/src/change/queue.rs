@@ -6,35 +6,18 @@ use qb_model::Digest;
 use qb_model::intent::Intent;
 use qb_model::orders::queue::{self, Subject};
 use qb_model::waiting::Clears;
-use qb_model::words::span;
 use qb_portal::view::{IntentState, IntentView};
 use tokio::time::Instant;
 
-use super::outcome::verdict;
+use super::outcome::{cause, verdict};
 use crate::context::session::Session;
-use crate::error::{Error, sentence};
+use crate::error::Error;
 use crate::follow::reconnect::{MAX_OUTAGE, reconnect};
 use crate::observer::Progress;
 use crate::proof::verified::Snapshot;
-use crate::text::{clean, now};
 use crate::waiting;
 
-/// The `reason` of the error for an order that is queued.
-const QUEUED: &str = "queued";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The error that ends a command while its order is queued.
-pub(super) fn still_queued(view: &IntentView) -> Error {
-    let left = view.approvals.as_ref().map(|it| format!(" It expires in {}.", span(it.ends.since(now()))));
-    let text = cause(view) + &left.unwrap_or_default();
-    let remedy = format!("qb site queue; to withdraw it: qb intent withdraw {}", view.id);
-    Error { reason: Some(QUEUED.to_owned()), ..Error::still_going(text).remedy(remedy) }
-}
-
-/// Whether this is that error.
-pub(super) fn is_queued(error: &Error) -> bool {
-    error.code() == QUEUED
-}
 
 /// Says how to queue an order that was refused because another one runs, or why that did not work.
 pub fn advise(mut error: Error, intent: &Intent, site: &Snapshot) -> Error {
@@ -104,12 +87,6 @@ impl Session {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
-}
-
-/// Why the order waits, as a sentence.
-fn cause(view: &IntentView) -> String {
-    let why = view.waiting_on.as_ref().map_or("is queued behind another order", |wait| wait.text.as_str());
-    sentence(&format!("The order {}", clean(why)))
 }
 
 /// What a person has to do; none if the wait ends by itself.

@@ -15,8 +15,7 @@ use crate::local::memory::SeenHead;
 use crate::proof::verified::Need;
 use crate::text::clean;
 
-use super::outcome::verdict;
-use super::queue::is_queued;
+use super::outcome::{is_queued, verdict};
 
 /// How long one request waits for the outcome.
 const REQUEST_WAIT: Duration = Duration::from_secs(20);

@@ -1,6 +1,7 @@
 //! Reads the answers of a door.
 
 use std::io::Read as _;
+use std::time::Duration;
 
 use bytes::Bytes;
 use flate2::read::GzDecoder;
@@ -11,9 +12,10 @@ use hyper::{Response, StatusCode};
 use qb_portal::view::Problem;
 use serde::de::DeserializeOwned;
 
-use super::DEADLINE;
 use crate::error::Error;
 
+/// Longest time for an answer: the limit of the API, and a margin.
+pub(super) const DEADLINE: Duration = Duration::from_secs(240);
 /// Longest answer in bytes, enough for 10,000 nodes of 3 KiB.
 const ANSWER: usize = 32 << 20;
 /// Longest answer in bytes after decompression, enough for 20,000 reports of 6 KiB.

@@ -19,8 +19,9 @@ use qb_portal::view::{AlertRulesView, BackupTargetsView, ChannelView, ServiceLog
 
 use crate::error::{Error, Exit};
 
+use super::Client;
+use super::connect::Outgoing;
 use super::sse::Events;
-use super::{Client, Outgoing};
 
 /// The number of records in one page of the audit log.
 const PAGE: u32 = 500;

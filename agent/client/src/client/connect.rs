@@ -4,8 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use http_body_util::combinators::UnsyncBoxBody;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::TokioIo;
@@ -17,12 +19,15 @@ use tokio::net::TcpStream;
 use crate::door::{Door, RelayUrl};
 use crate::local::memory::{Memory, Trust};
 
-use super::{Outgoing, proxy, tls, webpki};
+use super::{proxy, tls, webpki};
 
 /// How long connecting may take.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait before the next door is tried as well.
 const STAGGER: Duration = Duration::from_millis(300);
+
+/// The body of a request, from memory or as a stream.
+pub type Outgoing = UnsyncBoxBody<Bytes, std::io::Error>;
 
 /// A door, and what is known about the node that should answer there.
 #[derive(Debug, Clone)]

@@ -17,7 +17,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
@@ -41,18 +40,13 @@ use crate::error::Error;
 use crate::observer::Observer;
 use crate::text::clean;
 
-use answer::{body, body_of, check, parse};
-use connect::{Connection, Target};
+use answer::{DEADLINE, body, body_of, check, parse};
+use connect::{Connection, Outgoing, Target};
 
 /// Longest time without any data during a download.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Largest download to a file in bytes: twice the most data that etcd holds.
 const FILE_BYTES: u64 = 16 << 30;
-/// Longest time for an answer: the limit of the API, and a margin.
-const DEADLINE: Duration = Duration::from_secs(240);
-
-/// The body of a request, from memory or as a stream.
-pub type Outgoing = UnsyncBoxBody<Bytes, std::io::Error>;
 
 /// A body from memory.
 pub fn whole(bytes: Bytes) -> Outgoing {

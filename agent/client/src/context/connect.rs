@@ -11,7 +11,8 @@ use crate::error::{Error, Exit};
 use crate::local::keyfile::Kind;
 use crate::local::memory::{Memory, Trust};
 use crate::proof::audit;
-use crate::proof::verified::{Need, Source};
+use crate::proof::source::Source;
+use crate::proof::verified::Need;
 use crate::text::{clean, now};
 
 use super::session::Session;

@@ -10,10 +10,10 @@ use qb_model::fleet::log::{FleetLog, OrderState};
 use qb_model::{Digest, Millis, Name};
 
 use super::config::Paths;
-use super::fleet_log::ARCHIVE;
 use super::fleets::FleetConfig;
 use crate::error::Error;
 
+pub(super) const ARCHIVE: &str = "archive.jsonl";
 /// Bytes of a line beyond which it cannot be an entry.
 const LINE_BYTES: u64 = 1 << 20;
 

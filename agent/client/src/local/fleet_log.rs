@@ -3,7 +3,7 @@
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use qb_model::fleet::checkpoint::Voucher;
@@ -14,16 +14,16 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use super::config::Paths;
-use super::fleets::{FleetConfig, LOG_BYTES};
-use super::{files, fleet_archive};
+use super::files;
+use super::fleet_archive::{self, ARCHIVE};
+use super::fleets::{self, CONFIG, CURRENT, FleetConfig, LOG_BYTES};
 use crate::error::Error;
 use crate::text::now;
 
-pub(super) const LOG: &str = "log.jsonl";
-pub(super) const ARCHIVE: &str = "archive.jsonl";
-pub(super) const CHECKPOINTS: &str = "checkpoints.json";
+const LOG: &str = "log.jsonl";
+const CHECKPOINTS: &str = "checkpoints.json";
 /// The checksum of the [`LOG`] that this computer has verified.
-pub(super) const VERIFIED: &str = "log.sha256";
+const VERIFIED: &str = "log.sha256";
 /// The longest file of checkpoints, in bytes.
 const CHECKPOINTS_BYTES: u64 = 256 * 1024;
 
@@ -201,5 +201,38 @@ impl FleetConfig {
             return files::remove(&path);
         }
         files::write(&path, &serde_json::to_vec(checkpoints).map_err(Error::json)?, 0o600, false)
+    }
+
+    /// Removes the fleet from this computer, and returns the new path of its log, if there was one. Log and parts stay,
+    /// because they may be the only copy after a restore of the relay.
+    ///
+    /// # Errors
+    /// A file cannot be renamed or deleted.
+    pub fn forget(&self, paths: &Paths) -> Result<Option<PathBuf>, Error> {
+        let folder = self.folder(paths);
+        let (log, sites) = (folder.join(LOG), folder.join("sites"));
+        let mut candidates = (1..=u32::MAX).map(|number| folder.join(format!("forgotten-{number}.jsonl")));
+        let copy = candidates.find(|path| !path.exists()).filter(|_| log.exists());
+        if let Some(copy) = &copy {
+            let has_archive = folder.join(ARCHIVE).exists();
+            let whole =
+                has_archive.then(|| self.with_archive(paths, &self.load_log(paths).ok()?).ok()).flatten();
+            std::fs::rename(&log, copy).map_err(|e| Error::file("rename", &log, &e))?;
+            // The archive of a damaged log stays where it is.
+            if let Some(whole) = whole {
+                files::write(copy, &to_lines(whole.entries()), 0o600, false)?;
+                files::remove(&folder.join(ARCHIVE))?;
+            }
+        }
+        files::remove(&folder.join(CHECKPOINTS))?;
+        files::remove(&folder.join(VERIFIED))?;
+        if sites.exists() {
+            std::fs::remove_dir_all(&sites).map_err(|e| Error::file("delete", &sites, &e))?;
+        }
+        if fleets::current(paths).as_ref() == Some(&self.name) {
+            files::remove(&paths.fleets().join(CURRENT))?;
+        }
+        files::remove(&folder.join(CONFIG))?;
+        Ok(copy)
     }
 }

@@ -19,12 +19,11 @@ use serde::{Deserialize, Serialize};
 
 use super::config::Paths;
 use super::files;
-use super::fleet_log::{ARCHIVE, CHECKPOINTS, LOG, VERIFIED, to_lines};
 use crate::door::RelayUrl;
 use crate::error::Error;
 
-const CONFIG: &str = "fleet.json";
-const CURRENT: &str = "current.txt";
+pub(super) const CONFIG: &str = "fleet.json";
+pub(super) const CURRENT: &str = "current.txt";
 /// The longest of the first two files, in bytes.
 const CONFIG_BYTES: u64 = 4096;
 /// The longest file of parts, and the longest log that is not a regular file, in bytes.
@@ -105,38 +104,5 @@ impl FleetConfig {
     /// The file for the parts with this Merkle root.
     pub fn parts_file(&self, paths: &Paths, root: &Digest) -> PathBuf {
         self.folder(paths).join(format!("parts/{root}.json"))
-    }
-
-    /// Removes the fleet from this computer, and returns the new path of its log, if there was one. Log and parts stay,
-    /// because they may be the only copy after a restore of the relay.
-    ///
-    /// # Errors
-    /// A file cannot be renamed or deleted.
-    pub fn forget(&self, paths: &Paths) -> Result<Option<PathBuf>, Error> {
-        let folder = self.folder(paths);
-        let (log, sites) = (folder.join(LOG), folder.join("sites"));
-        let mut candidates = (1..=u32::MAX).map(|number| folder.join(format!("forgotten-{number}.jsonl")));
-        let copy = candidates.find(|path| !path.exists()).filter(|_| log.exists());
-        if let Some(copy) = &copy {
-            let has_archive = folder.join(ARCHIVE).exists();
-            let whole =
-                has_archive.then(|| self.with_archive(paths, &self.load_log(paths).ok()?).ok()).flatten();
-            std::fs::rename(&log, copy).map_err(|e| Error::file("rename", &log, &e))?;
-            // The archive of a damaged log stays where it is.
-            if let Some(whole) = whole {
-                files::write(copy, &to_lines(whole.entries()), 0o600, false)?;
-                files::remove(&folder.join(ARCHIVE))?;
-            }
-        }
-        files::remove(&folder.join(CHECKPOINTS))?;
-        files::remove(&folder.join(VERIFIED))?;
-        if sites.exists() {
-            std::fs::remove_dir_all(&sites).map_err(|e| Error::file("delete", &sites, &e))?;
-        }
-        if current(paths).as_ref() == Some(&self.name) {
-            files::remove(&paths.fleets().join(CURRENT))?;
-        }
-        files::remove(&folder.join(CONFIG))?;
-        Ok(copy)
     }
 }

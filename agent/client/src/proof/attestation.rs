@@ -12,7 +12,7 @@ use qb_portal::paths;
 use crate::context::session::Session;
 use crate::error::{Error, sentence};
 use crate::local::memory::Memory;
-use crate::proof::verified::Source;
+use crate::proof::source::Source;
 use crate::text::{Clock, age, count};
 
 /// What a door returned.

@@ -17,9 +17,8 @@ use qb_portal::view::AuditExport;
 
 use crate::context::session::Session;
 use crate::error::{Error, sentence};
-use crate::local::memory::{Memory, SeenHead};
+use crate::local::memory::SeenHead;
 use crate::proof::history::Verifier;
-use crate::proof::verified::Need;
 use crate::text::{count, short_hash};
 
 /// Decodes the records of an exported log.
@@ -164,22 +163,4 @@ impl Growth {
 /// The site cannot be reached, or its log is not valid.
 pub async fn trust_state(session: &Session) -> Result<TrustState, Error> {
     Ok(session.verified().await?.trust.clone())
-}
-
-impl Session {
-    /// The members of the site according to its verified log. If the log is not available: the nodes that this
-    /// computer authorized.
-    pub async fn roster(&self) -> Result<BTreeSet<NodeId>, Error> {
-        let mut known = Memory::load(&self.ctx.paths.memory(&self.site.name))?.nodes;
-        match self.source().load(Need::Latest).await {
-            Ok(site) => {
-                known.retain(|node| site.incomplete.is_some() && !site.revoked.contains_key(node));
-                known.extend(site.nodes.keys());
-            }
-            Err(error) => {
-                self.ctx.observer.trace(&format!("cannot read the members from the log: {}", error.text));
-            }
-        }
-        Ok(known)
-    }
 }

@@ -5,4 +5,5 @@ pub mod audit;
 pub mod history;
 pub mod receipt;
 pub mod snapshot;
+pub mod source;
 pub mod verified;

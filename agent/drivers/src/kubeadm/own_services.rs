@@ -1,27 +1,15 @@
 //! The services that keep a node working without agent and executor: their units and their programs.
 
-use serde::{Deserialize, Serialize};
-
 use super::BALANCER;
 use crate::DriverError;
 use crate::host_step::{HostFile, HostPlace, HostUnit};
+
+pub use crate::host_step::OwnService;
 
 /// The directory of their programs, below `/`.
 pub const PROGRAMS: &str = "var/lib/qb/exec/services";
 /// The socket on which the agent sends the list of API servers to the balancer.
 pub const BALANCER_SOCKET: &str = "/run/qb/balancer/control.sock";
-
-/// A service that runs a copy of one of qb's programs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum OwnService {
-    /// Forwards the node's connections to the API servers.
-    Balancer,
-    /// Restores the pod network and enforces network policies while the executor does not run.
-    Network,
-    /// Holds the node's lease and feeds its watchdog, while the option `fencing` is on.
-    Fence,
-}
 
 /// The balancer has no privilege, and shares the agent's user so that both can listen on its port.
 const BALANCER_SETTINGS: &str = "\

@@ -8,7 +8,7 @@ use qb_model::basics::driver::capabilities;
 use qb_model::basics::words::listed;
 use qb_model::board::KubernetesHealth;
 use qb_model::ids::Name;
-use qb_model::plan::{rotation, why};
+use qb_model::plan::why;
 use qb_model::preflight::Finding;
 use qb_model::state::{Cluster, ClusterPhase, NodePhase, NodeRecord};
 use qb_model::waiting::WaitingOn;
@@ -19,8 +19,8 @@ use qb_portal::view::{
 use qb_portal::view::{CapacityView, LossesView};
 
 use super::queue::Blockers;
-use super::{SiteData, rehearsal};
-use crate::api::{addons, upgrades};
+use super::{SiteData, rehearsal, upgrades};
+use crate::api::addons;
 use crate::context::text::clean_line;
 
 /// The code of a node that does not report.
@@ -61,7 +61,7 @@ impl SiteData<'_> {
     }
 
     fn cluster_with(&self, cluster: &Cluster, blockers: &Blockers<'_>) -> ClusterView {
-        let mut turns = rotation::of_members(self.state, self.board, cluster, self.now);
+        let mut turns = why::rotation::of_members(self.state, self.board, cluster, self.now);
         let mut members: Vec<MemberView> =
             self.state.members(&cluster.name).map(|n| self.member(n, turns.remove(&n.node))).collect();
         members.sort_by(|a, b| (a.role, &a.host).cmp(&(b.role, &b.host)));

@@ -14,8 +14,7 @@ use qb_model::waiting::WaitingOn;
 use qb_portal::view::{MaintenanceView, NodeState, NodeView, WorkView};
 
 use super::queue::Blockers;
-use super::{SiteData, rehearsal};
-use crate::api::upgrades;
+use super::{SiteData, rehearsal, upgrades};
 use crate::messages::Waiting;
 
 impl SiteData<'_> {

@@ -5,8 +5,7 @@ use qb_model::waiting::WaitingOn;
 use qb_model::{Millis, PublicKey};
 use qb_portal::view::{Counts, DoorView, LinkView, RelayView, SiteView, VoterView};
 
-use super::SiteData;
-use crate::api::upgrades;
+use super::{SiteData, upgrades};
 use crate::context::config::STATE;
 use crate::context::search::PEERS_FILE;
 use crate::context::text::words_of;

@@ -17,7 +17,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::control::{Control, Report};
 use super::limits::{CONNECTIONS, SERVICE_AGAIN};
-use super::{ApiServers, Backends, Balancer, View, balance};
+use super::port::{Balancer, balance};
+use super::servers::{ApiServers, Backends};
+use super::view::View;
 
 /// The configuration of the agent's side.
 pub(super) struct Client {

@@ -11,9 +11,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::Backends;
 use super::connection::reset;
 use super::limits::{BACKLOG, CONNECT_LIMIT, DRAIN_LIMIT, PORT_AGAIN, TICK};
+use super::servers::Backends;
 use super::shared::{Counts, Shared, count};
 use super::view::View;
 use crate::host;

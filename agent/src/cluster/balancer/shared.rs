@@ -16,12 +16,12 @@ use tokio_rustls::TlsConnector;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::Backends;
 use super::connection::{Alarm, End, LastTraffic, Link, forward, reset};
 use super::health::{At, ConnectProbe, Health, Pace, Readiness, Verdict};
 use super::limits::{AWAKE, CONNECT_LIMIT, PROBE_LIMIT, RETRY_PAUSE};
 use super::pool::Pool;
 use super::probe::{ReadinessClient, accepts_connections, trust_only};
+use super::servers::Backends;
 use super::view::{Ended, ServerView, View};
 use crate::context::events;
 

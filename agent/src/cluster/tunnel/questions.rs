@@ -14,7 +14,6 @@ use tokio::time::Instant;
 
 use super::{AdminTunnel, TUNNELS_ADMIN, Tunnels};
 use crate::cluster::grounds;
-use crate::context::executor::seal_record;
 use crate::context::node::Node;
 
 /// Pause between two checks of a log that somebody follows.
@@ -58,7 +57,7 @@ pub(super) async fn record(tunnels: &Tunnels, asked: AccessRecord) -> Result<(),
 async fn ask_executor(node: &Node, ask: &Ask, after_us: u64) -> Result<Reply, String> {
     let exec = node.exec.get().and_then(|exec| exec.remote());
     let exec = exec.ok_or("logs and checks need the packaged executor: install qb-agent")?;
-    let own = seal_record(node).ok_or("its executor is not up yet: try again in a moment")?;
+    let own = node.seal_record().ok_or("its executor is not up yet: try again in a moment")?;
     let (grant, question) = (ask.grant.clone(), ask.request.clone());
     let request =
         QuestionRequest { grant, question, after_us, grounds: grounds::of_trust(&node.site()), own };

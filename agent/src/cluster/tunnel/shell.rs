@@ -22,7 +22,6 @@ use tokio::time::{sleep, timeout};
 
 use super::Tunnels;
 use crate::cluster::grounds;
-use crate::context::executor::seal_record;
 use crate::context::node::Node;
 use crate::site::read_index;
 
@@ -184,7 +183,7 @@ impl Session<'_> {
             return Ok(None);
         }
         let own =
-            seal_record(node).ok_or_else(|| failed("the executor is not up yet; try again in a moment"))?;
+            node.seal_record().ok_or_else(|| failed("the executor is not up yet; try again in a moment"))?;
         let policy = policy.and_then(|cites| grounds::cited(state, &cites));
         Ok(Some(ToExecutor::Proof(Box::new(Proof { grounds: grounds::of_trust(state), policy, own }))))
     }

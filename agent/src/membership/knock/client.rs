@@ -13,7 +13,6 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
 use super::token::JoinToken;
-use crate::context::executor::seal_record;
 use crate::context::files;
 use crate::context::node::Node;
 use crate::context::search::PEERS_FILE;
@@ -276,7 +275,7 @@ fn knock_with(
         node: node.id(),
         listener,
         nonce,
-        seal_key: seal_record(node)?,
+        seal_key: node.seal_record()?,
         machine: crate::host::machine::this_machine().digest(),
         host: facts.host.clone(),
         facts: postcard::to_vec(&facts).unwrap_or_default(),

@@ -12,7 +12,7 @@ use qb_model::wire;
 use tokio::time::Instant;
 
 use super::client::{KnockError, PAUSE, act_on, exchange, listed_peers, targets};
-use crate::context::search::{self, Sighting};
+use crate::context::search::Sighting;
 use crate::context::text::clean_line;
 use crate::membership::succession::{self, is_stranger};
 use crate::messages::{KnockAnswer, KnockQuestion};
@@ -68,7 +68,7 @@ pub async fn check_membership(attestor: Arc<Attestor>) {
         // A member that refuses this node closes the connection right after the handshake, so young ones do
         // not count.
         let connected = peers.borrow().values().any(|p| p.connected_since.elapsed() > CHECK_INTERVAL);
-        let is_led = search::is_led(&node);
+        let is_led = node.is_led();
         if is_led {
             node.search.record_leader(connected);
         }
@@ -82,7 +82,7 @@ pub async fn check_membership(attestor: Arc<Attestor>) {
         if alone >= limit {
             check_everywhere(&attestor, connected, &mut reported).await;
             node.search.end_round();
-            search::log(&node);
+            node.log_finding();
             alone = Duration::ZERO;
         }
     }
@@ -96,7 +96,7 @@ async fn check_everywhere(attestor: &Attestor, connected: bool, reported: &mut S
     let at = |ip| SocketAddr::new(ip, node.config.knock_port);
     let listed = listed_peers(node).inspect_err(|why| tracing::warn!("{why}")).unwrap_or_default();
     let mut places = Vec::from_iter(listed.into_iter().map(at));
-    if !search::is_led(node) {
+    if !node.is_led() {
         places.extend(node.search.hints().into_iter().map(at));
     }
     places.extend(targets(node, &mesh.watch_found().borrow()));
@@ -192,6 +192,6 @@ async fn verify_voters(
         tokio::task::spawn_blocking(move || succession::verify(&proof, &state, known.as_ref())).await;
     let Some(found) = verified.map_err(|e| e.to_string())?? else { return Ok(false) };
     attestor.node.search.record_successors(at, listener, found);
-    search::log(&attestor.node);
+    attestor.node.log_finding();
     Ok(true)
 }

@@ -33,7 +33,6 @@ use super::standing::{gather, member_status, respondents};
 use crate::context::epochs::AcceptedRecovery;
 use crate::context::events;
 use crate::context::node::Node;
-use crate::context::search;
 use crate::messages::kind;
 
 /// Deadline of a survivor's agreement. The survivor stops consensus and writes its state first.
@@ -193,7 +192,7 @@ async fn prepare(
 
 /// Checks that nothing suggests that the site runs on machines which this node does not know.
 fn check_alone(node: &Node, force: bool) -> Result<(), Problem> {
-    let Some(found) = search::finding(node) else { return Ok(()) };
+    let Some(found) = node.finding() else { return Ok(()) };
     found.instead_of_recovery(force).map_or(Ok(()), |remedy| {
         Err(problem(
             "outdated",

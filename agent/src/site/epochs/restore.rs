@@ -19,7 +19,7 @@ use super::recovery::{begin_alone, of_epoch};
 use super::standing::{MemberStatus, gather, respondents};
 use super::transfer::{StateRequest, fetch};
 use crate::context::node::Node;
-use crate::context::search::{self, Finding, Sighting};
+use crate::context::search::{Finding, Sighting};
 
 /// An uploaded backup that waits for an owner's signature.
 #[derive(Clone)]
@@ -56,9 +56,7 @@ pub async fn stage_backup(manager: &Arc<EpochManager>, bytes: Vec<u8>) -> Result
     if let Err(refusal @ NotRecoverable::Majority { .. }) = choose(&respondents(&all)) {
         return Err(problem("majority", refusal.to_string(), "qb site status"));
     }
-    if let Some(found @ Finding::Seen(Sighting::Newer { is_voter: true, .. })) =
-        search::finding(&manager.node)
-    {
+    if let Some(found @ Finding::Seen(Sighting::Newer { is_voter: true, .. })) = manager.node.finding() {
         let text = format!("a restore could split the site, because {}", found.cause());
         return Err(problem("outdated", text, &found.instead_of_recovery(true).unwrap_or_default()));
     }

@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 
 use super::choice::{Respondent, choose};
 use crate::context::epochs::EpochId;
-use crate::context::search;
 use crate::messages::kind;
 
 /// Deadline of a member's answer.
@@ -137,7 +136,7 @@ pub async fn view(manager: &Arc<EpochManager>) -> RecoveryView {
         .collect();
     members.sort_by_key(|m| std::cmp::Reverse((m.carries, m.votes, m.term, m.index)));
     let fenced = choice.map(|c| &c.fenced[..]).unwrap_or_default();
-    let outdated = search::finding(&manager.node).and_then(|found| {
+    let outdated = manager.node.finding().and_then(|found| {
         let remedy = found.instead_of_recovery(true)?;
         Some(format!("{}; {remedy}", found.cause()))
     });

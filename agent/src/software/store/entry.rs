@@ -1,7 +1,12 @@
-//! One bundle on this node's disk, complete or partial.
+//! One bundle on this node's disk, complete or partial. Once a node only serves a bundle, it keeps the chunks compressed:
+//!
+//! ```text
+//! .qbz = head, as in the bundle | u32 (big endian) length of each chunk | the chunks
+//! ```
+//! A chunk that is shorter than in the bundle is [`packed`], so it is sent to other nodes as it is.
 
 use std::fs::{File, OpenOptions};
-use std::io;
+use std::io::{self, Seek as _, Write as _};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,13 +19,37 @@ use qb_drivers::bundle::{BundleError, CHUNK_BYTES, Contents, HEAD_BYTES, Verifie
 
 use super::bitmap::{self, Bitmap};
 use super::frames::Frames;
-use super::{BlobError, compressed};
 use crate::context::files::{self, FileError};
 
 /// Number of chunks after which the bitmap is written and the data is flushed. A chunk that the bitmap misses
 /// is fetched again. Without flushing, the kernel would collect hundreds of MiB, and the site's log on the
 /// same disk would have to wait for them.
-pub(super) const FLUSH_INTERVAL: u32 = 16;
+const FLUSH_INTERVAL: u32 = 16;
+/// Bytes of the length of a chunk in a compressed file.
+const LENGTH_BYTES: usize = 4;
+
+/// Why a bundle cannot be stored.
+#[derive(Debug, thiserror::Error)]
+pub enum BlobError {
+    /// The disk cannot be read or written.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// The bundle is damaged or not signed by an accepted publisher.
+    #[error(transparent)]
+    Bundle(#[from] BundleError),
+    /// There is not enough free space.
+    #[error(
+        "the bundle needs {need} MiB more on the disk of {path}, {free} MiB are free: make room, `df -h {path}` shows where"
+    )]
+    Room {
+        /// The required space in MiB, including a reserve.
+        need: u64,
+        /// The free space in MiB.
+        free: u64,
+        /// The folder.
+        path: String,
+    },
+}
 
 /// The head and the chunks of a bundle, to send them to other nodes.
 #[derive(Debug)]
@@ -31,7 +60,7 @@ pub struct StoredBundle {
     /// Size of the whole bundle in bytes, not compressed.
     size: u64,
     have: Mutex<Bitmap>,
-    /// In a [`compressed`] file: where each chunk begins, and where the last one ends.
+    /// In a compressed file: where each chunk begins, and where the last one ends.
     offsets: Option<Vec<u64>>,
     frames: OnceLock<Frames>,
 }
@@ -54,7 +83,7 @@ impl StoredBundle {
         // The manifest was checked to have at most 10,240 chunks.
         let chunks = u32::try_from(manifest.size().div_ceil(CHUNK_BYTES as u64)).map_err(io::Error::other)?;
         let have = Mutex::new(Bitmap::full(chunks));
-        let offsets = is_compressed.then(|| compressed::offsets(&file, start, chunks)).transpose()?;
+        let offsets = is_compressed.then(|| compressed_offsets(&file, start, chunks)).transpose()?;
         Ok(Self { file, start, size: start + manifest.size(), have, offsets, frames: OnceLock::new() })
     }
 
@@ -103,6 +132,26 @@ impl StoredBundle {
         Ok(bytes)
     }
 
+    /// Writes a complete bundle compressed into an empty file, and syncs that. Each chunk is decompressed again and verified,
+    /// since the original is deleted afterwards.
+    pub(super) fn write_compressed(&self, head: &VerifiedHead, mut to: &File) -> io::Result<()> {
+        let mut lengths = Vec::new();
+        to.write_all(&self.head_bytes()?)?;
+        to.seek(io::SeekFrom::Start(head.start() + u64::from(head.chunks()) * LENGTH_BYTES as u64))?;
+        for chunk in 0..head.chunks() {
+            let (bytes, is_packed) = self.packed_chunk(chunk)?.ok_or(io::ErrorKind::UnexpectedEof)?;
+            let unpacked = is_packed.then(|| packed::unpack(&bytes).unwrap_or_default());
+            head.check_chunk(chunk, unpacked.as_ref().unwrap_or(&bytes)).map_err(io::Error::other)?;
+            to.write_all(&bytes)?;
+            lengths.extend_from_slice(&u32::try_from(bytes.len()).map_err(io::Error::other)?.to_be_bytes());
+            if (chunk + 1).is_multiple_of(FLUSH_INTERVAL) {
+                to.sync_data()?;
+            }
+        }
+        to.write_all_at(&lengths, head.start())?;
+        to.sync_all()
+    }
+
     /// A chunk as it is in the file, and whether that is [`packed`].
     fn stored_chunk(&self, chunk: u32) -> io::Result<Option<(Vec<u8>, bool)>> {
         let from = self.start + u64::from(chunk) * CHUNK_BYTES as u64;
@@ -123,6 +172,20 @@ impl StoredBundle {
         self.file.read_exact_at(&mut bytes, from)?;
         Ok(bytes)
     }
+}
+
+/// Where each chunk begins in a compressed file, whose head has `start` bytes, and then where the last one ends.
+fn compressed_offsets(file: &File, start: u64, chunks: u32) -> io::Result<Vec<u64>> {
+    let mut lengths = vec![0; chunks as usize * LENGTH_BYTES];
+    file.read_exact_at(&mut lengths, start)?;
+    let mut at = start + lengths.len() as u64;
+    let mut offsets = vec![at];
+    for length in lengths.as_chunks::<LENGTH_BYTES>().0 {
+        // A wrong length must not make a reader allocate more than a chunk.
+        at += u64::from(u32::from_be_bytes(*length)).min(CHUNK_BYTES as u64);
+        offsets.push(at);
+    }
+    if at == file.metadata()?.len() { Ok(offsets) } else { Err(io::ErrorKind::InvalidData.into()) }
 }
 
 /// A bundle that is being fetched. Chunks are verified before they are written.

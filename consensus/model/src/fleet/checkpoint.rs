@@ -7,7 +7,8 @@
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use super::entry::{Binding, FleetError, parse_json};
+use super::entry::Binding;
+use super::error::{FleetError, parse_json};
 use super::log::FleetLog;
 use super::people::People;
 use super::selector::Selector;

@@ -10,6 +10,7 @@
 //! | `sync`, `queue` | what a relay delivers, and a site's open orders |
 //! | `waves` | which site of a new rollout is in which wave |
 //! | `report`, `summary` | what sites report, and the view of all |
+//! | `error` | why a document is refused |
 //!
 //! The judgement imports the first two rows and `bootstrap`, so these must not import it.
 
@@ -17,6 +18,7 @@ pub mod bootstrap;
 pub mod checkpoint;
 pub mod derive;
 pub mod entry;
+mod error;
 pub mod log;
 pub mod parts;
 pub mod people;

@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::basics::ids::{Digest, SiteId};
 use crate::basics::limits::{FLEET_PART_BYTES, FLEET_SITES};
-use crate::fleet::entry::{FleetError, parse_json};
+use crate::fleet::error::{FleetError, parse_json};
 use crate::fleet::step::{Part, Step};
 use crate::orders::validate::{self, ensure};
 

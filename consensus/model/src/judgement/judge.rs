@@ -17,7 +17,7 @@ mod stages;
 
 use std::collections::BTreeMap;
 
-use crate::basics::ids::{Digest, Generation, IntentId, Millis, Name, PublicKey, SiteId};
+use crate::basics::ids::{Digest, Generation, Millis, Name, PublicKey, SiteId};
 use crate::basics::limits::LIFETIME_MANY_MS;
 use crate::judgement::chain::AnchorRing;
 use crate::judgement::replay::ReplayTable;
@@ -31,6 +31,7 @@ use crate::signing::dsse::Purpose;
 use crate::signing::envelope::{Envelope, EnvelopeError, EnvelopeSignature};
 use crate::signing::key::{KeyId, KeyKind, verify_kind};
 
+pub use crate::judgement::replay::Record;
 pub use logged::{LoggedError, verify_author, verify_authority, verify_logged};
 use stages::{Stop, stages};
 
@@ -111,23 +112,6 @@ impl Refusal {
             Self::Busy(reason) => reason.code(),
         }
     }
-}
-
-/// What the replay table stores of a validly signed intent.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Record {
-    /// Its digest, which identifies it.
-    pub digest: Digest,
-    /// Its label.
-    pub id: IntentId,
-    /// Its author.
-    pub author: Name,
-    /// The author's key (the smallest one, if several signed).
-    pub key: PublicKey,
-    /// When it ends.
-    pub expires: Millis,
-    /// Its envelope with only the signatures that are kept, sorted by key: see [`kept_signatures`].
-    pub envelope: Vec<u8>,
 }
 
 /// An intent that passed. Only this module makes one.

@@ -15,9 +15,25 @@ use crate::basics::limits::{
     CANCELS_ADMIN, ISSUED_AHEAD_MS, LIFETIME_MANY_MS, REPLAY_ADMIN, REPLAY_PRUNE, REPLAY_RESERVED,
     REPLAY_SITE,
 };
-use crate::judgement::judge::Record;
 use crate::judgement::past_revocations::PastRevocations;
 use crate::orders::outcome::{Outcome, Reason};
+
+/// What the replay table stores of a validly signed intent.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Record {
+    /// Its digest, which identifies it.
+    pub digest: Digest,
+    /// Its label.
+    pub id: IntentId,
+    /// Its author.
+    pub author: Name,
+    /// The author's key (the smallest one, if several signed).
+    pub key: PublicKey,
+    /// When it ends.
+    pub expires: Millis,
+    /// Its envelope with only the signatures that are kept, sorted by key: see [`crate::judge::kept_signatures`].
+    pub envelope: Vec<u8>,
+}
 
 /// What is stored of one intent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

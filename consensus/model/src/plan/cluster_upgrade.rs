@@ -1,15 +1,11 @@
 //! The planner of cluster upgrades: which node is next, or why none is. The state defines the order and the batch
 //! size. The planner adds which nodes answer, and the [scheduler](super::permits) when they may go.
 
-use super::permits::Schedule;
-use super::why::unhealthy;
-use super::{Effect, PREFLIGHT_AGAIN_MS};
+use super::faults::unhealthy;
 use crate::basics::ids::{Millis, NodeId};
 use crate::orders::action::NodeRole;
 use crate::reports::board::{Board, ReceivedReport};
 use crate::site::assignment::Stage;
-use crate::site::command::{Assign, Command};
-use crate::site::permit::Operation;
 use crate::site::state::{Cluster, ClusterUpgrade, NodePhase, NodeRecord, SiteState};
 
 /// The feature level from which on agents import the images of an upgrade before their turn.
@@ -36,30 +32,6 @@ pub fn turns<'a>(state: &'a SiteState, cluster: &Cluster) -> Vec<&'a NodeRecord>
     let mut all: Vec<&NodeRecord> = state.members(&cluster.name).filter(stays).collect();
     all.sort_by_key(|&n| (n.phase.role(), cluster.first != Some(n.node), &n.host, n.node));
     all
-}
-
-/// The orders to propose now.
-pub(super) fn next(
-    state: &SiteState,
-    schedule: &Schedule<'_>,
-    cluster: &Cluster,
-    now: Millis,
-    effects: &mut Vec<Effect>,
-) {
-    let Some(upgrade) = cluster.upgrade.as_ref().filter(|u| u.rolling()) else { return };
-    if upgrade.checked.is_none() {
-        let due = upgrade.preflight_at.is_none_or(|at| now.since(at) >= PREFLIGHT_AGAIN_MS);
-        if due && !state.held(&upgrade.cites) {
-            let (cluster, intent) = (cluster.name.clone(), upgrade.cites.digest);
-            effects.push(Effect::Preflight { cluster, intent, nodes: Vec::new() });
-        }
-        return;
-    }
-    let admitted = schedule.admitted(&cluster.name, Operation::Upgrade);
-    for order in admitted.filter_map(|node| state.implied(&node, Stage::Upgrade)) {
-        let (node, generation) = (order.node, order.generation);
-        effects.push(Effect::Propose(Command::Assign(Assign { node, stage: Stage::Upgrade, generation })));
-    }
 }
 
 /// The members that are next, and only wait for the scheduler.

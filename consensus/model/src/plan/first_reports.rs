@@ -3,7 +3,7 @@
 //! Reports are kept in memory, and voters get them less often than the leader. A new leader therefore has none or old ones,
 //! and must not conclude from that that a member is absent.
 
-use super::Effect;
+use super::effects::Effect;
 use super::level::FIRST_REPORT_MS;
 use crate::basics::ids::{HostName, Millis, Name};
 use crate::orders::action::Action;

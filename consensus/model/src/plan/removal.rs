@@ -12,8 +12,6 @@ use crate::basics::ids::{HostName, Millis, Name, NodeId};
 use crate::basics::limits::CONTROL_PLANES;
 use crate::orders::action::NodeRole;
 use crate::orders::outcome::Reason;
-use crate::plan::Effect;
-use crate::plan::permits::{Schedule, Status};
 use crate::reports::board::{Board, MAX_REMOVALS, STORE, STORE_SILENT, Unit};
 use crate::site::permit::Operation;
 use crate::site::removal::Removal;
@@ -58,29 +56,6 @@ impl Quorum {
         self.silent
             .as_ref()
             .filter(|host| cluster.removals.values().any(|r| r.revoked && r.member.host == **host))
-    }
-}
-
-/// The requests to send now.
-pub(super) fn next(
-    state: &SiteState,
-    board: &Board,
-    schedule: &Schedule<'_>,
-    cluster: &Cluster,
-    now: Millis,
-    effects: &mut Vec<Effect>,
-) {
-    for (leaving, by) in due(state, board, cluster, now) {
-        let node = leaving.member.node;
-        let may_run = match schedule.claim(&node, Operation::Detach).map(|claim| &claim.status) {
-            Some(Status::Running) => true,
-            // Only once the grant is in the log.
-            Some(Status::Granted) => {
-                !state.uses_permits() || state.permit(&node, Operation::Detach).is_some()
-            }
-            _ => false,
-        };
-        effects.extend(may_run.then(|| Effect::Remove { cluster: cluster.name.clone(), node, by }));
     }
 }
 

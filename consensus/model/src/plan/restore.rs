@@ -1,31 +1,8 @@
-//! Orders the restore of a cluster's store once all other members are reset or absent.
+//! What the restore of a cluster's store waits for: all other members must be reset or absent.
 
-use super::why::SILENT_MS;
 use crate::basics::ids::{HostName, Millis};
-use crate::reports::board::Board;
-use crate::site::assignment::Stage;
-use crate::site::command::{Assign, Command};
+use crate::reports::board::{Board, SILENT_MS};
 use crate::site::state::{Cluster, NodePhase, SiteState};
-
-use super::Effect;
-
-/// The orders to propose now.
-pub(super) fn next(
-    state: &SiteState,
-    board: &Board,
-    cluster: &Cluster,
-    now: Millis,
-    effects: &mut Vec<Effect>,
-) {
-    let Some(restore) = cluster.restore.as_ref().filter(|r| r.goes_on()) else { return };
-    if awaited(state, board, cluster, now).is_some() {
-        return;
-    }
-    if let Some(order) = state.implied(&restore.node, Stage::Restore) {
-        let (node, generation) = (order.node, order.generation);
-        effects.push(Effect::Propose(Command::Assign(Assign { node, stage: Stage::Restore, generation })));
-    }
-}
 
 /// A member that answers and is not reset yet. The restore waits for it, since two stores of one cluster must not
 /// serve at the same time. Absent members get no traffic, and reset themselves first when they are back.

@@ -1,20 +1,11 @@
-//! Whose turn it is in a rotation of certificate authorities, and what the others wait for. Every member works that out
-//! from the state, in which the members before it have signed their step.
+//! Whose turn it is in a rotation of certificate authorities. Every member works that out from the state, in which
+//! the members before it have signed their step.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use super::waiting::WaitingOn;
-use super::{text, why};
 use crate::basics::ids::{Millis, Name, NodeId};
-use crate::basics::words::span;
 use crate::orders::action::NodeRole;
 use crate::orders::outcome::{Reason, refuse};
 use crate::reports::board::Board;
-use crate::site::permit::Operation;
 use crate::site::state::{Cluster, NodeRecord, RotationStep, SiteState, is_control_plane};
-
-/// The code of `waiting_on` while a rotation advances by itself.
-pub(super) const ROTATING: &str = "rotation.running";
 
 /// What a member does now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +30,7 @@ pub fn turn<'a>(state: &'a SiteState, cluster: &Cluster, node: &NodeId, now: Mil
 }
 
 /// The same for a member in the queue and the first one in it; none stands for a member that is not in the queue.
-fn turn_of<'a>(
+pub(super) fn turn_of<'a>(
     state: &SiteState,
     cluster: &Cluster,
     queued: Option<(&NodeRecord, &'a NodeRecord)>,
@@ -105,96 +96,4 @@ pub fn check(state: &SiteState, board: &Board, name: &Name, now: Millis) -> Resu
         }
     }
     Ok(())
-}
-
-/// Where each member is in the cluster's rotation. Empty if there is none.
-pub fn of_members(
-    state: &SiteState,
-    board: &Board,
-    cluster: &Cluster,
-    now: Millis,
-) -> BTreeMap<NodeId, WaitingOn> {
-    let queue = state.rotation_queue(cluster);
-    let queued: BTreeSet<NodeId> = queue.iter().map(|member| member.node).collect();
-    let all = state.members(&cluster.name).filter_map(|node| {
-        let first = queue.first().copied().filter(|_| queued.contains(&node.node));
-        let turn = turn_of(state, cluster, first.map(|first| (node, first)), now);
-        Some((node.node, of_member(state, board, node, turn, now)?))
-    });
-    all.collect()
-}
-
-/// Words a member's turn; none if its cluster has no rotation.
-fn of_member(
-    state: &SiteState,
-    board: &Board,
-    node: &NodeRecord,
-    turn: Turn<'_>,
-    now: Millis,
-) -> Option<WaitingOn> {
-    let cluster = state.cluster(node.phase.cluster().filter(|_| node.phase.serves())?)?;
-    let (rotation, host) = (cluster.rotating()?, node.host.as_str());
-    let (n, all, step) = (rotation.step as usize + 1, RotationStep::ALL.len(), rotation.step.word());
-    let text = match turn {
-        Turn::Blocked if state.held(&rotation.cites) => {
-            return Some(why::held(state, host, &rotation.cites.digest, rotation.since));
-        }
-        Turn::Blocked => text::rotation_blocked(),
-        Turn::Idle => text::rotation_taken(n, all, step),
-        Turn::After(first) => text::rotation_after(&first.host, n, all, step),
-        Turn::Pause(end) => text::rotation_pause(span(end.since(now))),
-        Turn::Take(_) => {
-            if let Some(waits) = why::for_permit(state, board, node, Operation::Rotation, now) {
-                return Some(waits);
-            }
-            let said = board.get(&node.node).and_then(|heard| heard.report.rotation.as_ref());
-            match said.filter(|said| said.cites == rotation.cites.digest) {
-                Some(said) if said.has_failed() => {
-                    let (text, remedy) =
-                        (text::rotation_failed(step, &said.text), ("operator", said.remedy.clone()));
-                    return Some(
-                        WaitingOn::person("rotation.failed", host, text, said.since, remedy)
-                            .about_machine(host),
-                    );
-                }
-                Some(said) => {
-                    let text = text::rotation_waits(n, all, step, &said.text);
-                    let waits = WaitingOn::itself(ROTATING, host, text, said.since);
-                    return Some(why::overdue::limit(waits, now, &format!("qb node logs {host} qb-exec")));
-                }
-                None => {
-                    let text = text::rotation_step(n, all, step);
-                    if let Some(permit) =
-                        state.permit(&node.node, Operation::Rotation).filter(|it| it.is_granted)
-                    {
-                        let waits = WaitingOn::itself(ROTATING, host, text, permit.since);
-                        return Some(why::overdue::limit(
-                            waits,
-                            now,
-                            &format!("qb node logs {host} qb-exec"),
-                        ));
-                    }
-                    text
-                }
-            }
-        }
-    };
-    Some(WaitingOn::itself(ROTATING, host, text, rotation.since))
-}
-
-/// What a cluster's rotation waits for: the member whose turn it is.
-pub(super) fn of_cluster(
-    state: &SiteState,
-    board: &Board,
-    cluster: &Cluster,
-    now: Millis,
-) -> Option<WaitingOn> {
-    let (first, subject) = (*state.rotation_queue(cluster).first()?, cluster.name.to_string());
-    let turn = turn_of(state, cluster, Some((first, first)), now);
-    let own = of_member(state, board, first, turn, now)?;
-    if !matches!(turn, Turn::Take(_)) {
-        return Some(WaitingOn { subject, ..own });
-    }
-    let cause = why::silence(board, first, now).unwrap_or(own);
-    Some(WaitingOn { subject, text: text::for_rotation(&first.host, &cause.text), ..cause })
 }

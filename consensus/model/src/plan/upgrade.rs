@@ -10,9 +10,10 @@
 
 use std::collections::BTreeSet;
 
+use super::faults::fault;
 use super::permits::{Blocker, Schedule};
 use super::text;
-use super::why::{fault, held, overdue};
+use super::why::{held, overdue};
 use crate::basics::ids::{Millis, NodeId};
 use crate::basics::limits::{AGENT_BACK_MS, AGENT_WELL_MS, AGENT_WHY_BYTES};
 use crate::basics::words::span;

@@ -2,180 +2,33 @@
 //! reports and time. Of several causes it gives the first one, on which the others depend.
 
 mod attaching;
-mod diagnosis;
+mod causes;
 mod health;
 pub mod keeping;
 mod leaving;
+mod node;
 pub(super) mod overdue;
-mod planned;
+pub mod rotation;
 pub mod signing;
 mod upgrading;
 
-pub(crate) use health::newest as newest_reading;
-pub use health::{STARTING, is_restoring, kubernetes, unhealthy_units};
-pub use planned::Planned;
+pub(super) use causes::held;
+pub use causes::{for_permit, restored};
+pub use health::STARTING;
+pub use node::{of_node, of_waiting_node};
 
-use self::diagnosis::Diagnosis;
-use crate::basics::ids::{Digest, Millis, Name, NodeId};
-use crate::basics::words::{count, span};
-use crate::plan::permits::Schedule;
+use self::causes::{on_node, without_control_plane};
+use crate::basics::ids::{Digest, Millis, Name};
+use crate::basics::words::count;
+use crate::plan::faults::machine::silence;
+pub use crate::plan::faults::planned::Planned;
+pub use crate::plan::faults::readings::{UNHEALTHY, kubernetes, unhealthy_units};
+pub use crate::plan::faults::unhealthy;
 use crate::plan::text;
 use crate::plan::waiting::{Clears, WaitingOn};
-use crate::preflight::{Finding, Severity};
-use crate::reports::board::Board;
 pub use crate::reports::board::SILENT_MS;
-use crate::site::assignment::Stage;
-use crate::site::permit::Operation;
+use crate::reports::board::{Board, SETTLE_MS};
 use crate::site::state::{Cluster, ClusterPhase, NodePhase, NodeRecord, RestorePhase, SiteState};
-
-/// The code of `waiting_on` for a member with an unhealthy unit.
-pub const UNHEALTHY: &str = "unit.unwell";
-
-/// What a node that only knocks waits for.
-pub fn of_waiting_node(name: &str, since: Millis) -> WaitingOn {
-    let remedy = ("operator", format!("qb node authorize {name}"));
-    WaitingOn::person("node.authorize", name, text::unauthorized(), since, remedy)
-}
-
-/// What a node of the roster waits for; none if nothing is open.
-pub fn of_node(state: &SiteState, board: &Board, node: &NodeRecord, now: Millis) -> Option<WaitingOn> {
-    node_cause(state, board, node, now)
-        .map(|waits| overdue::check(state, board, node.phase.cluster(), waits, now))
-}
-
-fn node_cause(state: &SiteState, board: &Board, node: &NodeRecord, now: Millis) -> Option<WaitingOn> {
-    let host = node.host.as_str();
-    if !node.present() {
-        return Some(WaitingOn::itself("node.admission", host, text::not_connected(), node.since));
-    }
-    if let Some(quarantine) = &node.quarantine {
-        let remedy = ("operator", format!("qb node authorize {host}"));
-        return Some(WaitingOn::person(
-            "node.quarantine",
-            host,
-            text::quarantined(),
-            quarantine.since,
-            remedy,
-        ));
-    }
-    if let NodePhase::Detaching { cluster, cites, .. } = &node.phase
-        && !state.held(cites)
-        && let Some(cause) = leaving::of(state, board, state.cluster(cluster)?, &node.node, now)
-    {
-        return Some(cause);
-    }
-    if let Some(silent) = silence(board, node, now) {
-        return Some(silent);
-    }
-    match &node.phase {
-        NodePhase::Pool => None,
-        NodePhase::Attached { cluster, done, cites, .. } => {
-            if state.held(cites) {
-                return Some(held(state, host, &cites.digest, node.since));
-            }
-            let cluster = state.cluster(cluster)?;
-            let first = cluster.first == Some(node.node);
-            let end = if first { Stage::Initialize } else { Stage::Join };
-            if let Some(cites) = cluster.adoption.as_ref().and_then(|all| all.to_manage.get(&node.node)) {
-                if state.held(cites) {
-                    return Some(held(state, host, &cites.digest, node.since));
-                }
-                let waits = || WaitingOn::itself("node.turn", host, text::not_ordered(), node.assigned_at);
-                return Some(working(board, node).unwrap_or_else(waits));
-            }
-            if *done == Some(end) || (cluster.is_adopted() && done.is_some()) {
-                let at_it = node.assignment.as_ref().is_some_and(|a| state.upgrade_open(a));
-                return if at_it {
-                    for_permit(state, board, node, Operation::Upgrade, now)
-                        .or_else(|| Some(upgrading::at_work(board, node)))
-                } else {
-                    unhealthy(state, board, node, now)
-                };
-            }
-            working(board, node).or_else(|| attaching::turn(state, board, cluster, node, now))
-        }
-        NodePhase::Detaching { cites, .. } if state.held(cites) => {
-            Some(held(state, host, &cites.digest, node.since))
-        }
-        NodePhase::Detaching { cluster, .. } => working(board, node)
-            .or_else(|| Some(WaitingOn::itself("node.leave", host, text::leave_order(cluster), node.since))),
-    }
-}
-
-pub(super) fn held(state: &SiteState, subject: &str, intent: &Digest, since: Millis) -> WaitingOn {
-    if let Some(since) = state.observing() {
-        return restored(subject, since);
-    }
-    let remedy = ("owner", format!("qb intent release {intent}"));
-    WaitingOn::person("intent.held", subject, text::held(), since, remedy)
-}
-
-/// What everything waits for in a site that was restored from a backup.
-pub fn restored(subject: &str, since: Millis) -> WaitingOn {
-    WaitingOn::person("site.restored", subject, text::restored(), since, ("owner", "qb site resume".into()))
-}
-
-pub(super) fn silence(board: &Board, node: &NodeRecord, now: Millis) -> Option<WaitingOn> {
-    let heard = board.get(&node.node)?;
-    let age = now.since(heard.at);
-    let text = match board.gone(&node.node) {
-        _ if age >= SILENT_MS => text::silent(span(age)),
-        Some(_) => text::unreachable(),
-        None => return None,
-    };
-    Some(check_agent("node.silent", node.host.as_str(), text, heard.at, node.host.as_str()))
-}
-
-/// A wait for an operator, who must check the agent on `host`.
-fn check_agent(code: &str, subject: &str, text: String, since: Millis, host: &str) -> WaitingOn {
-    let remedy = ("operator", "systemctl status qb-agent".to_owned());
-    WaitingOn::person(code, subject, text, since, remedy).on_machine(host)
-}
-
-/// What the node's executor reports about its current step.
-fn working(board: &Board, node: &NodeRecord) -> Option<WaitingOn> {
-    let assignment = node.assignment.as_ref()?;
-    let work = board.get(&node.node)?.report.work.as_ref()?;
-    if work.generation != assignment.generation {
-        return None;
-    }
-    let host = node.host.as_str();
-    if let Some((error, remedy)) = &work.error {
-        let text = text::step_failed(work.stage.word(), count(work.tries as usize, "attempt"), error);
-        let remedy = ("operator", remedy.clone());
-        return Some(WaitingOn::person("step.failed", host, text, work.since, remedy).about_machine(host));
-    }
-    let text = text::step(work.step, work.steps, &work.title, work.stage.word());
-    Some(WaitingOn::itself("step.running", host, text, work.since))
-}
-
-/// What a change waits for until preflight passes.
-fn checking(cluster: &Cluster, nodes: usize, findings: &[Finding], since: Millis) -> WaitingOn {
-    let (code, name) = ("cluster.preflight", cluster.name.as_str());
-    let mut errors = findings.iter().filter(|f| f.severity == Severity::Error);
-    let Some(first) = errors.next() else {
-        return WaitingOn::itself(code, name, text::preflight(count(nodes, "node")), since);
-    };
-    let text = text::preflight_failed(&first.code, &first.subject, &first.text);
-    let remedy = ("operator", first.remedy.clone());
-    WaitingOn { more: errors.count() as u32, ..WaitingOn::person(code, name, text, since, remedy) }
-}
-
-/// What a cluster waits for that has nodes but no control plane.
-fn without_control_plane(state: &SiteState, cluster: &Cluster) -> Option<WaitingOn> {
-    let name = cluster.name.as_str();
-    let stay = state.members(&cluster.name).filter(|n| matches!(n.phase, NodePhase::Attached { .. })).count();
-    let lost = stay > 0 && cluster.first.is_none();
-    lost.then(|| {
-        let text = text::no_control_plane(count(stay, "node"));
-        let command = if cluster.is_adopted() {
-            format!("qb cluster release {name}")
-        } else {
-            format!("qb cluster delete {name}")
-        };
-        WaitingOn::person("cluster.control_plane", name, text, cluster.since, ("owner", command))
-    })
-}
 
 /// Why a cluster's store is not restored yet. None if no restore is in progress.
 fn restoring(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) -> Option<WaitingOn> {
@@ -221,7 +74,7 @@ fn cluster_cause(state: &SiteState, board: &Board, cluster: &Cluster, now: Milli
     }
     let cause = without_control_plane(state, cluster)
         .or_else(|| restoring(state, board, cluster, now))
-        .or_else(|| super::rotation::of_cluster(state, board, cluster, now))
+        .or_else(|| rotation::of_cluster(state, board, cluster, now))
         .or_else(|| upgrading::of(state, board, cluster, now));
     cause.or_else(|| match cluster.phase {
         ClusterPhase::Empty => {
@@ -239,60 +92,6 @@ fn cluster_cause(state: &SiteState, board: &Board, cluster: &Cluster, now: Milli
         }
         _ => None,
     })
-}
-
-/// What is wrong with a member of a cluster that serves.
-pub fn unhealthy(state: &SiteState, board: &Board, node: &NodeRecord, now: Millis) -> Option<WaitingOn> {
-    let cluster = state.cluster(node.phase.cluster()?)?;
-    if let Some(silent) = silence(board, node, now) {
-        return Some(silent);
-    }
-    let units = unhealthy_units(state, board, cluster, &node.node, now);
-    let diagnosis = Diagnosis { state, board, cluster, now };
-    diagnosis.of(node, &units).or_else(|| health::unregistered(state, board, cluster, node, now))
-}
-
-/// What is wrong with a machine that others wait for; none if a planned restart explains it.
-pub(super) fn fault(state: &SiteState, board: &Board, node: &NodeRecord, now: Millis) -> Option<WaitingOn> {
-    match node.phase.cluster().and_then(|name| state.cluster(name)).filter(|_| node.phase.serves()) {
-        Some(cluster) => Planned::new(state, board, cluster, now).fault(node),
-        None => silence(board, node, now).or_else(|| working(board, node)),
-    }
-}
-
-/// Why a machine's request for a permit is not granted; none if it has no such request.
-pub fn for_permit(
-    state: &SiteState,
-    board: &Board,
-    node: &NodeRecord,
-    operation: Operation,
-    now: Millis,
-) -> Option<WaitingOn> {
-    state.permit(&node.node, operation).filter(|permit| !permit.is_granted)?;
-    queued(state, board, &node.node, operation, now)
-}
-
-/// The same for any claim, also for work that the leader orders. It runs the scheduler, so it is not for every node of a site.
-fn queued(
-    state: &SiteState,
-    board: &Board,
-    node: &NodeId,
-    operation: Operation,
-    now: Millis,
-) -> Option<WaitingOn> {
-    let schedule = Schedule::of(state, board, now);
-    let claim = schedule.claim(node, operation)?;
-    Some(schedule.waiting_on(schedule.blocker(node, operation)?, claim.host.as_str(), claim.since))
-}
-
-/// The cause of a node, worded for a cluster or another node that waits for it.
-fn on_node(subject: &str, board: &Board, node: &NodeId, cause: WaitingOn) -> WaitingOn {
-    let work = board.get(node).and_then(|entry| entry.report.work.as_ref());
-    let text = match work.filter(|_| cause.code == "step.running") {
-        Some(work) => text::for_step(&cause.subject, work.step, work.steps, &work.title, work.stage.word()),
-        None => text::for_node(&cause.subject, &cause.text),
-    };
-    WaitingOn { subject: subject.to_owned(), text, ..cause }
 }
 
 /// What an intent waits for: signatures; one that was accepted and is not finished, for what its cluster waits
@@ -335,4 +134,19 @@ pub fn of_intent(state: &SiteState, board: &Board, digest: &Digest, now: Millis)
                 .and_then(|n| n.phase.cluster())
         });
     of_cluster(state, board, state.cluster(cluster?)?, now)
+}
+
+/// Whether a restore advances by itself, up to the first reading in which the restored cluster works or has a fault.
+pub fn is_restoring(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) -> bool {
+    cluster.restore.as_ref().is_some_and(|restore| {
+        let waits = || of_cluster(state, board, cluster, now);
+        if restore.goes_on() || cluster.attach.as_ref().is_some_and(|attach| attach.cites == restore.cites) {
+            return waits().is_none_or(|waits| waits.clears == Clears::Itself);
+        }
+        restore.since == cluster.changed()
+            && now.since(restore.since) < SETTLE_MS
+            // A machine that reboots right after the restore is not part of it.
+            && state.members(&cluster.name).all(|node| board.answers(&node.node, now))
+            && waits().is_some_and(|waits| waits.code == STARTING)
+    })
 }

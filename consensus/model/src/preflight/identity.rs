@@ -4,13 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use super::packages::install_package;
-use super::parties::Parties;
+use super::parties::{NAMED, Parties};
 use super::survey::{Open, Resolver, Survey};
 use super::{Aim, Findings, HostCheck, Subject, count, listed, seen};
 use crate::basics::ids::Digest;
-
-/// Hosts or addresses that one finding names.
-pub(super) const NAMED: usize = 4;
 
 /// Adds the findings of one host, for a real Kubernetes.
 pub(super) fn judge(host: &Subject<'_>, survey: &Survey, out: &mut Findings) {

@@ -2,8 +2,10 @@
 
 use std::fmt;
 
-use super::identity::NAMED;
 use super::listed;
+
+/// Hosts or addresses that one finding names.
+pub(super) const NAMED: usize = 4;
 
 /// The hosts that a finding is about, displayed as its subject. A name may also be a count, such as `5 nodes`.
 #[derive(Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use ed25519_dalek::{Signer as _, SigningKey, VerifyingKey};
 use sha2::{Digest as _, Sha256};
 
 use crate::basics::ids::{Digest, PublicKey};
-use crate::signing::key::is_canonical;
+use crate::signing::curve::is_canonical;
 
 /// The payload type under which sealed objects bind their context. Never signed.
 pub const SEAL_TYPE: &str = "application/vnd.qb.seal.v1";

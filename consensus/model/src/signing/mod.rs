@@ -3,11 +3,13 @@
 //! | file | what |
 //! |---|---|
 //! | `dsse` | what is hashed and signed, and the only place that verifies an ed25519 signature |
-//! | `key` | ed25519 and FIDO2 keys, and which bytes are none |
+//! | `key` | the kinds of keys, their ids and their signatures |
+//! | `curve` | which bytes are an acceptable ed25519 key |
 //! | `passkey` | WebAuthn assertions as signatures |
 //! | `envelope` | a payload with its signatures, as JSON |
 //! | `strict` | JSON without duplicate members, floats or unbounded depth |
 
+mod curve;
 pub mod dsse;
 pub mod envelope;
 pub mod key;

@@ -24,8 +24,8 @@ use sha2::{Digest as _, Sha256};
 
 use crate::basics::ids::{Digest, PublicKey};
 use crate::basics::limits::SIGNATURE_BYTES;
+use crate::signing::curve::check_public_key;
 use crate::signing::dsse::verify_bytes;
-use crate::signing::key::check_public_key;
 use crate::signing::strict::{self, Rules};
 
 const DOMAIN: &[u8] = b"qb/passkey/1\0";

@@ -12,6 +12,7 @@
 //! | `registries` | the section of that name |
 //! | `template` | with a template: one order for the sites of a fleet, and new sites |
 //! | `grouping` | one plan for many sites |
+//! | `review` | `--plan` and `--expect` |
 
 mod addon_secrets;
 mod applications;
@@ -27,6 +28,7 @@ mod input;
 mod merge;
 mod origins;
 mod registries;
+mod review;
 mod rights;
 mod setting_steps;
 mod settings;
@@ -36,13 +38,8 @@ pub(super) mod template;
 
 use std::path::PathBuf;
 
-use sha2::{Digest as _, Sha256};
-
 use crate::context::Ctx;
 use crate::error::{CliError, Exit};
-
-/// The exit code of `--plan` if there is a difference.
-const DIFFERENT: Exit = Exit::Program(2);
 
 /// Runs the command. A wrong file ends with 1, since pipelines read 2 as a difference.
 pub(super) async fn run(ctx: &Ctx, paths: &[PathBuf]) -> Result<Exit, CliError> {
@@ -65,23 +62,4 @@ async fn apply(ctx: &Ctx, paths: &[PathBuf]) -> Result<Exit, CliError> {
         ctx.out.hint(&format!("{} is ignored, because no file has `template: NAME`.", table.display()));
     }
     direct::apply(ctx, merge::by_site(input.documents)?).await
-}
-
-/// The digest that `--expect` compares.
-fn plan_digest(plan: &serde_json::Value) -> String {
-    qb_model::Digest(Sha256::digest(plan.to_string()).into()).short()
-}
-
-/// Handles `--plan`, for which it returns the exit code, and `--expect`.
-fn review(ctx: &Ctx, changes: &str, digest: &str) -> Result<Option<Exit>, CliError> {
-    if ctx.globals.plan.is_some() {
-        ctx.out.hint(&format!("{changes}. To make exactly these, replace --plan by --expect {digest}"));
-        return Ok(Some(DIFFERENT));
-    }
-    if ctx.globals.expect.as_ref().is_some_and(|typed| typed.replace(' ', "") != digest) {
-        return Err(CliError::refused(format!(
-            "The plan has changed: its digest is {digest} now. Nothing was sent."
-        )));
-    }
-    Ok(None)
 }

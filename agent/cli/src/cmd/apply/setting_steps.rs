@@ -6,9 +6,10 @@ use qb_model::fields::Values;
 use qb_portal::view::NodeView;
 
 use super::file::SiteFile;
+use super::review::plan_digest;
 use super::settings::{self, arguments};
+use super::signed_settings as signed;
 use super::step::{Step, difference_line, line};
-use super::{plan_digest, signed_settings as signed};
 use crate::cmd::alert::channel::{self, ChannelArgs};
 use crate::cmd::backup::target::{self, TargetArgs};
 use crate::cmd::node::find::name_in_file;

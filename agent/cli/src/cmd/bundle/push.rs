@@ -17,7 +17,8 @@ use qb_portal::view::BundleView;
 use tokio::sync::oneshot;
 
 use super::pieces::{self, BundleFile, Source};
-use crate::client::{Outgoing, whole};
+use crate::client::connect::Outgoing;
+use crate::client::whole;
 use crate::context::Ctx;
 use crate::context::session::Session;
 use crate::error::{CliError, sentence};

@@ -1,6 +1,7 @@
 //! `qb cluster restore`: the data of a cluster, that is, its etcd.
 
 use qb_model::action::{Action, NodeRole};
+use qb_model::intent::ObjectRef;
 use qb_model::proofs::verified::VerifiedSite;
 use qb_model::statement::Observation;
 use qb_model::{Name, NodeId, SiteId};
@@ -15,7 +16,6 @@ use crate::context::session::Session;
 use crate::error::CliError;
 use crate::text::{Clock, begins, clean, quoted};
 
-use super::expectation;
 use super::follow::{Goal, follow};
 
 /// `qb cluster restore`.
@@ -195,7 +195,7 @@ fn restore_change(
         others,
     };
     let mut change = Change::new(action, command);
-    change.expect.push(expectation(&cluster.name));
+    change.expect.push(ObjectRef::Cluster(cluster.name.clone()));
     change.hosts = cluster.members.iter().map(|m| (m.node, m.host.clone())).collect();
     change
 }

@@ -2,6 +2,7 @@
 
 use qb_model::action::{Action, NodeRole};
 use qb_model::drain::DrainChoices;
+use qb_model::intent::ObjectRef;
 use qb_model::{Name, NodeId};
 use qb_portal::view::{ClusterView, MemberView, NodeState, NodeView};
 
@@ -14,7 +15,6 @@ use crate::error::CliError;
 use crate::prompt::names_or_stdin;
 use crate::text::plural;
 
-use super::expectation;
 use super::follow::{Goal, follow};
 
 /// The named nodes of a cluster, sorted.
@@ -60,7 +60,7 @@ pub(super) async fn detach(
         Action::ClusterDetach { cluster: name.clone(), nodes: ids.clone() }.with_drain(choices),
         command,
     );
-    change.expect.push(expectation(name));
+    change.expect.push(ObjectRef::Cluster(name.clone()));
     change.hosts = chosen.iter().map(|n| (n.id, n.name.clone())).collect();
     if ends_control_plane(&cluster, &ids) {
         let warning = format!(

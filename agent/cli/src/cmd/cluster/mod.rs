@@ -28,7 +28,6 @@ pub mod workloads;
 
 use qb_model::Name;
 use qb_model::action::Action;
-use qb_model::intent::ObjectRef;
 use qb_orders::Request;
 
 use crate::args::drain::DrainArgs;
@@ -385,9 +384,4 @@ pub async fn run(ctx: &Ctx, verb: ClusterCommand) -> Result<(), CliError> {
         Err(error) => Err(session.qualify(error).await),
         done => done,
     }
-}
-
-/// The expectation that a cluster has not changed since it was read.
-pub fn expectation(cluster: &Name) -> ObjectRef {
-    ObjectRef::Cluster(cluster.clone())
 }

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use qb_model::action::{Action, NodeRole, RevokeMode};
+use qb_model::intent::ObjectRef;
 use qb_model::{Name, NodeId};
 use qb_portal::view::{BackupView, ClusterView, MemberView, NodeState, RecoveryView};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::backup::{check_signed, restore_backup};
-use super::expectation;
 use super::replace_etcd::etcd;
 use crate::change::Change;
 use crate::change::confirm::Confirm;
@@ -267,7 +267,7 @@ async fn carry_out(
         return restore_backup(session, &checked::cluster(session, name).await?, stored, Confirm::Done).await;
     }
     let mut change = Change::new(Action::ClusterBackup { cluster: name.clone() }, command);
-    change.expect.push(expectation(name));
+    change.expect.push(ObjectRef::Cluster(name.clone()));
     let asked_at = session.ctx.out.clock().now;
     let asked = sign(session, change, "the etcd members that are left are being backed up").await?;
     // Nodes sign the time of a backup, but not who asked for it.

@@ -2,8 +2,8 @@
 
 use qb_model::Name;
 use qb_model::action::Action;
+use qb_model::intent::ObjectRef;
 
-use super::expectation;
 use super::follow::{Goal, follow};
 use crate::change::Change;
 use crate::change::confirm::Confirm;
@@ -23,7 +23,8 @@ pub(in crate::cmd) async fn run(
         Action::ClusterManage { nodes: Some(_), .. } => typed_command(),
         _ => format!("qb {} {name}", action.name().replace('.', " ")),
     };
-    let mut change = Change { expect: vec![expectation(name)], ..Change::new(action, command) };
+    let mut change =
+        Change { expect: vec![ObjectRef::Cluster(name.clone())], ..Change::new(action, command) };
     if matches!(change.action, Action::ClusterDelete { .. } | Action::ClusterRelease { .. }) {
         change.confirm = Confirm::Type(name.to_string());
     }

@@ -14,6 +14,7 @@ use crate::cmd::admin::public_key::PersonKey;
 use crate::cmd::admin::{ClassArg, RoleArg, change};
 use crate::error::CliError;
 use crate::fleet::FleetSession;
+use crate::follow::watch::print_list;
 use crate::local::fleets::FleetConfig;
 use crate::out::table::{Column, Table};
 use crate::sentence::{class_label, short_key};
@@ -217,5 +218,5 @@ fn list(fleet: &FleetSession<'_>) -> Result<(), CliError> {
         let document = json!({"admin": admin, "at_sites": site_name(admin), "name": person.name, "roles": roles, "keys": keys});
         items.push((admin.to_string(), document));
     }
-    super::print_list(fleet.ctx, &table, items, "The fleet has no people.")
+    print_list(fleet.ctx, &table, items, "The fleet has no people.")
 }

@@ -10,6 +10,7 @@ use super::sign::details;
 use crate::change::confirm::{self, Confirm};
 use crate::error::CliError;
 use crate::fleet::FleetSession;
+use crate::follow::watch::print_list;
 use crate::out::table::{Column, Table};
 use crate::text::{LONG_ID_DIGITS, SHORT_ID_DIGITS, begins, clean, long_id, now};
 
@@ -95,5 +96,5 @@ fn list(fleet: &FleetSession<'_>, all: &[Waiting]) -> Result<(), CliError> {
             [id.short(), entry.by.to_string(), age, format!("{have} of {need}"), sentence].map(Into::into),
         );
     }
-    super::print_list(fleet.ctx, &table, items, "No change waits for signatures.")
+    print_list(fleet.ctx, &table, items, "No change waits for signatures.")
 }

@@ -9,6 +9,7 @@ use serde_json::json;
 
 use crate::context::Ctx;
 use crate::error::CliError;
+use crate::follow::watch::print_list;
 use crate::local::files;
 use crate::out::table::{Column, Table};
 
@@ -71,7 +72,7 @@ pub(super) async fn run(ctx: &Ctx, args: &AuditArgs) -> Result<(), CliError> {
                 .map(Into::into),
         );
     }
-    super::print_list(ctx, &table, items, "The log is empty.")?;
+    print_list(ctx, &table, items, "The log is empty.")?;
     let from = log.complete_from();
     if from > 0 {
         let text =

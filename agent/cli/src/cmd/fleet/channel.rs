@@ -12,6 +12,7 @@ use crate::change::confirm::Confirm;
 use crate::cmd::alert::channel::ChannelArgs;
 use crate::error::CliError;
 use crate::fleet::FleetSession;
+use crate::follow::watch::print_list;
 use crate::out::paint::Tone;
 use crate::out::table::{Cell, Column, Table};
 use crate::text::clean;
@@ -131,10 +132,5 @@ async fn list(fleet: &FleetSession<'_>) -> Result<(), CliError> {
             json!({"name": name, "kind": kind, "url": url, "to": channel.to, "sent": sent, "error": error});
         items.push((name.to_string(), document));
     }
-    super::print_list(
-        fleet.ctx,
-        &table,
-        items,
-        "The fleet has no channel.  Next: qb fleet channel add --help",
-    )
+    print_list(fleet.ctx, &table, items, "The fleet has no channel.  Next: qb fleet channel add --help")
 }

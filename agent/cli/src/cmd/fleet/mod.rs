@@ -46,13 +46,10 @@ pub(super) mod waves;
 
 use qb_client::fleet::progress;
 use qb_model::Name;
-use serde_json::Value;
 
 use super::bundle;
 use crate::context::Ctx;
 use crate::error::{CliError, Exit};
-use crate::follow::watch::{Listing, print_once};
-use crate::out::table::Table;
 
 /// The verbs of `qb fleet`.
 #[derive(Debug, clap::Subcommand)]
@@ -224,11 +221,4 @@ pub async fn run(ctx: &Ctx, verb: FleetCommand) -> Result<Exit, CliError> {
         FleetCommand::Move(args) => Box::pin(relocate::run(ctx, args)).await?,
     }
     Ok(Exit::Done)
-}
-
-/// Prints a list: as the table, or as its named documents. `if_empty` is the hint for an empty one.
-fn print_list(ctx: &Ctx, table: &Table, items: Vec<(String, Value)>, if_empty: &str) -> Result<(), CliError> {
-    let text = if items.is_empty() { String::new() } else { ctx.out.render(table) };
-    let footer = items.is_empty().then(|| if_empty.to_owned());
-    print_once(ctx, &Listing { items, text, footer, lines: Vec::new() }, true)
 }

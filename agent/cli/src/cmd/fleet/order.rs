@@ -14,6 +14,7 @@ use crate::args::Format;
 use crate::change::confirm::Confirm;
 use crate::error::CliError;
 use crate::fleet::FleetSession;
+use crate::follow::watch::print_list;
 use crate::out::table::{Column, Table};
 use crate::text::{clean, now, plural, quoted};
 
@@ -226,7 +227,7 @@ async fn list(fleet: &mut FleetSession<'_>) -> Result<(), CliError> {
         items.push((seq.clone(), document(log, signed, &what, &all)));
         table.row([seq, age, entry.by.to_string(), state, summary(&all), what].map(Into::into));
     }
-    super::print_list(
+    print_list(
         fleet.ctx,
         &table,
         items,
@@ -268,7 +269,7 @@ async fn show(fleet: &mut FleetSession<'_>, seq: u64) -> Result<(), CliError> {
             );
         }
         let items = all.iter().map(|one| (one.site.to_string(), json!(one))).collect();
-        super::print_list(ctx, &table, items, "It is meant for no site.")?;
+        print_list(ctx, &table, items, "It is meant for no site.")?;
     }
     if waits { verdict(seq, &all) } else { Ok(()) }
 }

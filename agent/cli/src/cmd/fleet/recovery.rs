@@ -6,8 +6,8 @@ use qb_model::Name;
 use qb_model::charter::Recovery;
 use qb_model::fleet::entry::{Body, Change};
 
+use crate::args::values::Keys;
 use crate::change::confirm::Confirm;
-use crate::cmd::recovery::Keys;
 use crate::cmd::recovery::replace::{Owner, founders};
 use crate::context::Ctx;
 use crate::error::CliError;

@@ -22,6 +22,7 @@ use crate::context::{Ctx, Key};
 use crate::door::RelayUrl;
 use crate::error::CliError;
 use crate::fleet::{FleetSession, refused, relay_client, reports};
+use crate::follow::watch::print_list;
 use crate::local::files;
 use crate::local::fleets::{self, FleetConfig};
 use crate::local::keyfile::{self, KeyFile, Kind};
@@ -312,7 +313,7 @@ pub(super) fn list(ctx: &Ctx) -> Result<(), CliError> {
             json!({"name": name, "id": id, "current": current, "relay": relay, "org": org, "key": key});
         items.push((name.to_string(), document));
     }
-    super::print_list(ctx, &table, items, "This computer knows no fleet.  Next: qb fleet create --help")
+    print_list(ctx, &table, items, "This computer knows no fleet.  Next: qb fleet create --help")
 }
 
 pub(super) fn show(fleet: &FleetSession<'_>) -> Result<(), CliError> {

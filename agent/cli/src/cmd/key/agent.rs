@@ -13,7 +13,7 @@ use crate::openssh::{self, SshKey, SshKeyError};
 use crate::signer::agent::Identity;
 use crate::text::clean;
 
-use super::{show, view};
+use super::show::{show, view};
 
 fn unusable(error: SshKeyError) -> CliError {
     CliError::usage(format!("Cannot use the key, because {error}."))

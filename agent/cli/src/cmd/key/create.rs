@@ -6,7 +6,7 @@ use crate::context::Ctx;
 use crate::error::CliError;
 use crate::local::keyfile::{KeyFile, Kind};
 
-use super::{show, view};
+use super::show::{show, view};
 
 pub(super) fn new(ctx: &Ctx, name: &Name, kind: Kind, plain: bool) -> Result<(), CliError> {
     let path = ctx.paths.key(name.as_str());

@@ -10,7 +10,7 @@ use crate::error::CliError;
 use crate::local::{keyfile, sso};
 use crate::out::table::{Cell, Column, Table};
 
-use super::view;
+use super::show::view;
 
 pub(super) fn list(ctx: &Ctx) -> Result<(), CliError> {
     let clock = ctx.out.clock();

@@ -9,7 +9,7 @@ use crate::error::CliError;
 use crate::local::keyfile::{KeyFile, Kind};
 use crate::local::paper;
 
-use super::{show, view};
+use super::show::{show, view};
 
 /// The longest input for 24 words with their numbers, in bytes.
 const WORDS_MAX: u64 = 4_096;

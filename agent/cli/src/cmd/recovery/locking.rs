@@ -9,7 +9,7 @@ use qb_model::{Name, PublicKey};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::Keys;
+use crate::args::values::Keys;
 use crate::context::Ctx;
 use crate::error::{CliError, Exit};
 use crate::local::keyfile::{KeyFile, Kind};

@@ -7,11 +7,11 @@ pub mod show;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use qb_model::Name;
 use qb_model::action::Action;
 use qb_model::charter::Recovery;
-use qb_model::{Name, PublicKey};
 
-use crate::args::values;
+use crate::args::values::Keys;
 use crate::cmd::one_site;
 use crate::cmd::work::{Source, Work, one_site_only};
 use crate::context::Ctx;
@@ -61,19 +61,6 @@ pub enum RecoveryCommand {
         #[arg(long, value_name = "NAME")]
         with: Name,
     },
-}
-
-/// Public keys, separated by commas. They are one value, so that a key that begins with a hyphen is not read as a
-/// flag.
-#[derive(Debug, Clone)]
-pub struct Keys(pub Vec<PublicKey>);
-
-impl std::str::FromStr for Keys {
-    type Err = <PublicKey as std::str::FromStr>::Err;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        text.split(',').map(values::public_key).collect::<Result<_, _>>().map(Self)
-    }
 }
 
 /// `qb recovery set`.

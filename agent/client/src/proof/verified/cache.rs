@@ -11,9 +11,9 @@ use qb_model::proofs::verified::VerifiedSite;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use super::Source;
 use crate::error::Error;
 use crate::local::files;
+use crate::proof::source::Source;
 
 /// Part of the checksum, so that each release reads only its own files. Raise the number when the fold changes.
 const FORMAT: &str = concat!("qb/verified/2/", env!("CARGO_PKG_VERSION"));

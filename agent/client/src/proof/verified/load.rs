@@ -15,16 +15,17 @@ use qb_portal::view::{AuditExport, Head};
 use tokio::time::Instant;
 
 use super::cache::Cache;
-use super::{PAUSE, Snapshot};
-use crate::client::Client;
-use crate::context::{Context, CurrentSite};
 use crate::error::{Error, Exit};
 use crate::local::memory::{Memory, SeenHead};
+use crate::proof::snapshot::Snapshot;
+use crate::proof::source::Source;
 use crate::proof::{attestation, audit};
 use crate::text::{count, now};
 
 /// How long a door may take to reach a record that the site is known to have.
 const LAG: Duration = Duration::from_secs(3);
+/// Pause between two requests while `qb` waits for a door.
+pub(super) const PAUSE: Duration = Duration::from_millis(100);
 /// Most pages of one read. An honest site keeps a fifth of what they can hold.
 const PAGES: usize = 1_000;
 
@@ -39,16 +40,6 @@ pub enum Need {
     Members,
     /// The door's own history, even if it has lost records: a recovery continues from there.
     Survivor,
-}
-
-/// A door of a site.
-pub struct Source<'a> {
-    /// The files of this computer.
-    pub ctx: &'a Context,
-    /// The site.
-    pub site: &'a CurrentSite,
-    /// The connection, logged in.
-    pub client: &'a Client,
 }
 
 /// Why the records of a door were not read to their end.

@@ -14,17 +14,18 @@ use qb_model::trust::TrustState;
 use qb_model::words::fingerprint;
 use tokio::time::Instant;
 
+use self::load::PAUSE;
+use super::source::Source;
 use crate::context::session::Session;
 use crate::context::{Context, CurrentSite};
 use crate::error::Error;
+use crate::local::memory::Memory;
 
 pub use super::snapshot::Snapshot;
-pub use load::{Need, Source};
+pub use load::Need;
 
 /// How long `qb` waits for a checkpoint where it needs one. It usually follows a change within a second.
 const CHECKPOINT_WAIT: Duration = Duration::from_secs(15);
-/// Pause between two requests while `qb` waits for a door.
-const PAUSE: Duration = Duration::from_millis(100);
 /// Pause between two downloads of the signed state. Voters sign at most one a second.
 const STATE_PAUSE: Duration = Duration::from_secs(1);
 
@@ -81,11 +82,6 @@ impl Source<'_> {
 }
 
 impl Session {
-    /// The door of this session, to verify the site without changing what [`Self::verified`] returns.
-    pub fn source(&self) -> Source<'_> {
-        Source { ctx: &self.ctx, site: &self.site, client: &self.api.client }
-    }
-
     /// The verified site. It stays the same until this session sends an intent, so that the intent's anchor is what the
     /// command has read.
     ///
@@ -157,5 +153,21 @@ impl Session {
         }
         *self.pinned.lock().await = Some(Arc::clone(&site));
         Ok(site)
+    }
+
+    /// The members of the site according to its verified log. If the log is not available: the nodes that this
+    /// computer authorized.
+    pub async fn roster(&self) -> Result<BTreeSet<NodeId>, Error> {
+        let mut known = Memory::load(&self.ctx.paths.memory(&self.site.name))?.nodes;
+        match self.source().load(Need::Latest).await {
+            Ok(site) => {
+                known.retain(|node| site.incomplete.is_some() && !site.revoked.contains_key(node));
+                known.extend(site.nodes.keys());
+            }
+            Err(error) => {
+                self.ctx.observer.trace(&format!("cannot read the members from the log: {}", error.text));
+            }
+        }
+        Ok(known)
     }
 }

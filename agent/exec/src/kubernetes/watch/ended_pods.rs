@@ -9,7 +9,7 @@ use std::time::Duration;
 use qb_drivers::kube::Pod;
 use tokio::time::Instant;
 
-use super::judge::PodName;
+use super::judge::{PodName, REASONS};
 use crate::kubernetes::client::{Api, ApiError, Collection, Resource};
 
 /// Pods of a page: a pod has some KiB.
@@ -18,8 +18,6 @@ const PAGE: usize = 50;
 const MOST_BY_NAME: usize = 16;
 /// How long after a reading a pod that has not ended is read again: its machine may have shut down meanwhile.
 const READ_AGAIN: Duration = Duration::from_secs(120);
-/// What kubelets give as the reason: the pod ran when the shutdown began, or came while it went on. 1.21 says `Shutdown` for both.
-pub(super) const REASONS: [&str; 3] = ["Terminated", "NodeShutdown", "Shutdown"];
 /// Selects the pods that have failed.
 const FAILED: &str = "status.phase=Failed";
 /// Controllers that leave failed pods as they are. Those of a Job are its history.

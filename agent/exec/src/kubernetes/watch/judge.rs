@@ -12,7 +12,6 @@ use qb_model::ids::Millis;
 use qb_model::inspection::{Namespace, Warning, Workloads};
 use tokio::time::Instant;
 
-use super::ended_pods::REASONS;
 use super::table::{PodState, Table, pod_state, restarts, short_age_ms};
 use super::workloads::{Claim, Workload};
 use crate::network::reachability::answers::OtherPod;
@@ -33,6 +32,9 @@ const RESTART_MS: u64 = 120_000;
 /// The states of such a pod: its container exited with an error on SIGTERM, or was lost with the power. A pod without such a
 /// container shows one of the kubelet's [`REASONS`].
 const ENDED: [&str; 2] = ["Error", "Unknown"];
+/// What kubelets give as the reason why a shutdown ended a pod: it ran when the shutdown began, or came while it went on.
+/// 1.21 says `Shutdown` for both.
+pub(super) const REASONS: [&str; 3] = ["Terminated", "NodeShutdown", "Shutdown"];
 /// Most troubles that are kept for an inspection.
 const MOST_LISTED: usize = 200;
 /// Pods of each other node that are asked whether they answer.

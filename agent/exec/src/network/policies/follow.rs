@@ -1,22 +1,19 @@
 //! Follows the API and keeps a node's rules current. The executor does so, and `standby.rs` in its absence.
 
 use std::convert::Infallible;
-use std::time::Duration;
 
 use serde_json::json;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use super::LIMIT;
 use super::mirror::Mirror;
 use super::rules::Cluster;
+use super::{GATHER, LIMIT};
 use crate::kubernetes::client::Resource::{self, Namespaces, NetworkPolicies, Pods};
 use crate::kubernetes::client::{ApiError, KUBELETS, role_and_binding};
 use crate::kubernetes::control_plane::ControlPlane;
 use crate::kubernetes::watch::connect;
 
-/// How long changes gather before rules are made of them.
-pub(super) const GATHER: Duration = Duration::from_millis(200);
 /// The pods that can have an address. Every node reads them all, so the API server is told to leave the others out.
 const WITH_ADDRESS: &str = "status.podIP!=,status.phase!=Succeeded,status.phase!=Failed";
 

@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::sync::Notify;
 
-use super::LIMIT;
 use super::objects::Object;
+use super::{GATHER, LIMIT};
 use crate::kubernetes::client::{ApiError, Collection, Event};
 use crate::kubernetes::watch::kubelet::connect_as_kubelet;
 
@@ -60,7 +60,7 @@ impl<S: DeserializeOwned + Default + PartialEq> Mirror<S> {
             })
             .await?;
             // A server that shuts down ends every watch at once.
-            tokio::time::sleep(super::follow::GATHER).await;
+            tokio::time::sleep(GATHER).await;
         }
     }
 

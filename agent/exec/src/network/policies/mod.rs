@@ -49,6 +49,8 @@ use rules::{Cluster, Rules};
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(8));
 /// Time limit of a request, and of setting the rules.
 const LIMIT: Duration = Duration::from_secs(60);
+/// How long changes gather before rules are made of them.
+const GATHER: Duration = Duration::from_millis(200);
 /// The executor rewrites this file while it runs. `standby.rs` of older releases depends on the path and the interval.
 const HEARTBEAT: &str = "/run/qb/exec/heartbeat";
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(5);

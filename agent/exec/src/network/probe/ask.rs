@@ -1,13 +1,12 @@
 //! Probes ports of other nodes, and returns the results as a row of the preflight matrix. Slow nodes are probed again.
 
 use std::io;
-use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use qb_model::ids::NodeId;
-use qb_model::preflight::{Cell, ProbeResult, Proto, Row, Served};
+use qb_model::preflight::{Cell, ProbeResult, Row};
 
 use super::run::Run;
+use super::target::{Prober, Target};
 
 /// Round trips over this limit, in microseconds, are measured again, this often, and for at most so many nodes. If
 /// more are slow, this machine itself is busy.
@@ -16,37 +15,6 @@ const REPEATS: usize = 4;
 const MAX_SLOW: usize = 16;
 /// Time limit for all probes together. The node that requested the row does not wait much longer.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
-
-/// A port to probe.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Asked {
-    /// Transport.
-    pub proto: Proto,
-    /// Number.
-    pub port: u16,
-    /// What a node that works sends there.
-    pub how: Served,
-}
-
-/// A node to probe.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Target {
-    /// The node that must answer.
-    pub node: NodeId,
-    /// Its address.
-    pub address: IpAddr,
-    /// Its ports.
-    pub ports: Vec<Asked>,
-}
-
-/// The node that probes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Prober {
-    /// Its own address, as others know it.
-    pub address: IpAddr,
-    /// Packet size in bytes that the network between nodes must carry.
-    pub packet: u16,
-}
 
 /// Probes every port of every target; `None` stands for the own node. Blocks until all results are known: about a
 /// second if ports drop packets, ten seconds at most.

@@ -15,18 +15,21 @@
 //! |---|---|
 //! | `answer.rs` | [`Responders`] |
 //! | `ask.rs` | [`ask`]: one node probes ports of all others |
+//! | `target.rs` | who probes, and what |
 //! | `run.rs`, `run/`, `sent.rs` | all its probes at once, in one thread |
 
 mod answer;
 mod ask;
 mod run;
 mod sent;
+mod target;
 
 use qb_model::ids::NodeId;
 
 pub use answer::Responders;
 pub(crate) use answer::{bind_tcp, serve_tcp, serve_udp};
-pub use ask::{Asked, Prober, Target, ask};
+pub use ask::ask;
+pub use target::{Asked, Prober, Target};
 
 const REQUEST: &[u8; 11] = b"qb-probe/2?";
 const ANSWER: &[u8; 14] = b"qb-probe/2 ok ";

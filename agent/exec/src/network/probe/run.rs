@@ -25,8 +25,8 @@ use rustix::net::{AddressFamily, SendFlags, SocketFlags, SocketType};
 use rustix::process::{Resource, getrlimit};
 
 use super::NONCE;
-use super::ask::{Asked, Prober, Target};
 use super::sent::{Sample, Sent};
+use super::target::{Asked, Prober, Target};
 
 /// Time without any answer until unanswered probes are repeated or given up.
 const QUIET: Duration = Duration::from_millis(300);

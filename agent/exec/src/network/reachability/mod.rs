@@ -17,14 +17,17 @@
 //! | `answers.rs` | what answered in one probe, and what follows from several. Pure |
 //! | `on_host.rs` | in the helper: enters a pod's network namespace and asks |
 //! | `paths.rs` | in the helper: tries TCP and full packets, and concludes what is in their way |
+//! | `pings.rs` | in the helper: pings many addresses at once |
 //! | `packets.rs` | questions and answers of DNS and ping. Pure |
 
 pub(crate) mod answers;
 pub(crate) mod on_host;
 mod packets;
 mod paths;
+mod pings;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use qb_model::board::POD_NETWORK;
 use qb_model::ids::Name;
@@ -33,6 +36,9 @@ use tokio::time::Instant;
 use crate::host::supervisor::UnitHealth;
 use crate::service::exec::Exec;
 use answers::{Answers, OtherPod};
+
+/// Time limit of the API's Service, of all pings together, and of each question to the DNS.
+const LIMIT: Duration = Duration::from_secs(1);
 
 impl Exec {
     /// The pods on other nodes that this one asks.

@@ -3,21 +3,19 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4, TcpStream, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 use std::os::fd::AsFd as _;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use qb_model::settings::Subnet;
-use rustix::net::sockopt::{Timeout, set_socket_recv_buffer_size_force, set_socket_timeout};
-use rustix::net::{
-    AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, ipproto, recv, sendto, socket, socket_with,
-};
+use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
+use super::LIMIT;
 use super::answers::{Answers, OtherPod};
-use super::packets::{dns_question, is_dns_answer, ping, who_answers};
+use super::packets::{PACKET, dns_question, is_dns_answer};
 use super::paths::{self, Reach};
+use super::pings::answering;
 use crate::host::Host;
 use crate::host::dir::Dir;
 use crate::kubernetes::api::KUBELET;
@@ -27,17 +25,8 @@ use crate::service::progress::StepError;
 
 /// Most pods of this host that are asked, one after the other: one may have a network of its own making.
 const PODS: usize = 3;
-/// Time limit of the API's Service, of all pings together, and of each question to the DNS.
-pub(super) const LIMIT: Duration = Duration::from_secs(1);
 /// How often the DNS is asked: a packet may be lost.
 const QUESTIONS: u16 = 2;
-/// Most packets that are read after each ping, so that a flood of them cannot hold up the other pings.
-const READS_PER_PING: usize = 16;
-/// Bytes of an answer.
-const PACKET: usize = 1500;
-
-/// Bytes that a socket may hold: full answers of all pods in the largest cluster.
-const BUFFER: usize = 2 << 20;
 
 /// The addresses that are asked.
 #[derive(Debug, Clone)]
@@ -205,52 +194,6 @@ fn ask_dns(server: Ipv4Addr, id: u16) -> io::Result<bool> {
     let mut packet = [0; PACKET];
     let read = socket.recv(&mut packet)?;
     Ok(is_dns_answer(id, &packet[..read]))
-}
-
-/// Pings all of them at once, with packets of at least `bytes`, and returns who answered in time.
-pub(super) fn answering(
-    mut waits: BTreeSet<Ipv4Addr>,
-    bytes: impl Fn(Ipv4Addr) -> usize,
-) -> io::Result<BTreeSet<Ipv4Addr>> {
-    let mut answering = BTreeSet::new();
-    if waits.is_empty() {
-        return Ok(answering);
-    }
-    // Two helpers never run at once, but somebody else on this host may ping, too.
-    let id = std::process::id() as u16;
-    let socket = socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::ICMP))?;
-    // A host that is a container may not; the reads between the pings help then.
-    let _ = set_socket_recv_buffer_size_force(&socket, BUFFER);
-    let mut packet = [0_u8; PACKET];
-    // Returns whether a packet came.
-    let mut receive = |flags: RecvFlags, waits: &mut BTreeSet<Ipv4Addr>| {
-        let Ok((read, _)) = recv(&socket, &mut packet, flags) else { return false };
-        answering.extend(who_answers(id, &packet[..read]).filter(|from| waits.remove(from)));
-        true
-    };
-    for address in waits.clone() {
-        // Without a route, nobody answers.
-        let _ =
-            sendto(&socket, &ping(id, bytes(address)), SendFlags::empty(), &SocketAddrV4::new(address, 0));
-        // A socket holds about 250 answers and drops the rest, so they are read in between.
-        for _ in 0..READS_PER_PING {
-            if !receive(RecvFlags::DONTWAIT, &mut waits) {
-                break;
-            }
-        }
-    }
-    let end = Instant::now() + LIMIT;
-    while !waits.is_empty() {
-        let left = end.saturating_duration_since(Instant::now());
-        if left.is_zero() {
-            break;
-        }
-        set_socket_timeout(&socket, Timeout::Recv, Some(left))?;
-        if !receive(RecvFlags::empty(), &mut waits) {
-            break;
-        }
-    }
-    Ok(answering)
 }
 
 /// The nodes that have pods here, of which none answered.

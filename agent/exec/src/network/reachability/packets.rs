@@ -13,6 +13,8 @@ const PONG: u8 = 0;
 const IP_HEADER: usize = 20;
 /// Bytes of the header of a ping.
 const PING_HEADER: usize = 8;
+/// Bytes of an answer.
+pub(super) const PACKET: usize = 1500;
 
 /// Asks for the IPv4 address of [`NAME`].
 pub(super) fn dns_question(id: u16) -> Vec<u8> {

@@ -16,9 +16,10 @@ use std::time::Instant;
 use mio::{Events, Interest, Poll, Token};
 use qb_model::board::PathFault;
 
+use super::LIMIT;
 use super::answers::OtherPod;
-use super::on_host::{LIMIT, answering};
 use super::packets::long_dns_question;
+use super::pings::answering;
 
 /// The port of the discard service, which pods do not run.
 const CLOSED_PORT: u16 = 9;

@@ -3,9 +3,14 @@
 use std::io;
 
 use qb_model::assignment::AssignmentError;
+use qb_model::ids::Generation;
 
-use crate::service::exec::floor::FloorError;
 use crate::service::exec::site::SiteError;
+
+/// The file of the floor.
+pub(super) const FLOOR_FILE: &str = "floor.json";
+/// The file with the site's owners.
+pub(super) const OWNERS_FILE: &str = "owners.json";
 
 /// Why the executor cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -43,6 +48,44 @@ pub enum OrderError {
     /// The caller does not prove that it is this machine's node.
     #[error(transparent)]
     Node(#[from] NodeError),
+}
+
+/// Why an order is refused before its first step.
+#[derive(Debug, thiserror::Error)]
+pub enum FloorError {
+    /// The node accepted a newer order before.
+    #[error(
+        "the order has generation {order}, but this node accepted generation {floor} before: nothing to do, a newer order is on its way"
+    )]
+    Older {
+        /// Generation of the order.
+        order: Generation,
+        /// The newest generation that the node accepted.
+        floor: Generation,
+    },
+    /// Another order with the same generation was accepted.
+    #[error(
+        "another order with generation {0} was accepted before: see `qb node logs NODE qb-exec` and `qb audit verify`"
+    )]
+    Another(Generation),
+    /// The file cannot be read or written. No order is accepted without it.
+    #[error("{FLOOR_FILE} in the executor's directory cannot be {0}: check the disk, then restart the agent")]
+    Io(&'static str, #[source] io::Error),
+    /// The same for the file with the site's owners.
+    #[error(
+        "{OWNERS_FILE} in the executor's directory cannot be {0}: check the disk, then restart the agent"
+    )]
+    OwnersFile(&'static str, #[source] io::Error),
+    /// A compacted trust log hides a change of the owners that this node has seen.
+    #[error(
+        "the compacted trust log lacks a change of the owners that this node has seen: see `qb site verify` and `qb admin list`"
+    )]
+    OtherOwners,
+    /// A trust log moves a rotation of the identity provider's keys to a later record.
+    #[error(
+        "the trust log has new keys of the identity provider later than this node has seen them: see `qb site verify`"
+    )]
+    DelayedRotation,
 }
 
 /// Why a caller is not accepted as this machine's node.

@@ -10,50 +10,11 @@ use qb_model::ids::{Digest, Generation, NodeId, SiteId};
 use qb_model::trust::TrustState;
 use serde::{Deserialize, Serialize};
 
+use super::errors::{FLOOR_FILE, FloorError, OWNERS_FILE};
 use crate::host::dir::Dir;
 
 /// Bytes of the file: numbers and digests.
 const FILE_BYTES: u64 = 1024;
-const FILE: &str = "floor.json";
-const OWNERS_FILE: &str = "owners.json";
-
-/// Why an order is refused before its first step.
-#[derive(Debug, thiserror::Error)]
-pub enum FloorError {
-    /// The node accepted a newer order before.
-    #[error(
-        "the order has generation {order}, but this node accepted generation {floor} before: nothing to do, a newer order is on its way"
-    )]
-    Older {
-        /// Generation of the order.
-        order: Generation,
-        /// The newest generation that the node accepted.
-        floor: Generation,
-    },
-    /// Another order with the same generation was accepted.
-    #[error(
-        "another order with generation {0} was accepted before: see `qb node logs NODE qb-exec` and `qb audit verify`"
-    )]
-    Another(Generation),
-    /// The file cannot be read or written. No order is accepted without it.
-    #[error("{FILE} in the executor's directory cannot be {0}: check the disk, then restart the agent")]
-    Io(&'static str, #[source] io::Error),
-    /// The same for the file with the site's owners.
-    #[error(
-        "{OWNERS_FILE} in the executor's directory cannot be {0}: check the disk, then restart the agent"
-    )]
-    OwnersFile(&'static str, #[source] io::Error),
-    /// A compacted trust log hides a change of the owners that this node has seen.
-    #[error(
-        "the compacted trust log lacks a change of the owners that this node has seen: see `qb site verify` and `qb admin list`"
-    )]
-    OtherOwners,
-    /// A trust log moves a rotation of the identity provider's keys to a later record.
-    #[error(
-        "the trust log has new keys of the identity provider later than this node has seen them: see `qb site verify`"
-    )]
-    DelayedRotation,
-}
 
 /// The contents of the file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -179,7 +140,7 @@ pub(crate) fn is_held(hold: &Path) -> bool {
 }
 
 fn path() -> RelPath {
-    path_of(FILE)
+    path_of(FLOOR_FILE)
 }
 
 fn path_of(file: &'static str) -> RelPath {

@@ -6,6 +6,7 @@
 //! | `inner.rs` | the state behind the handle |
 //! | `floor.rs` | the newest order and trust log of this node: older ones are refused |
 //! | `history.rs` | the intents that were verified for each object: older ones are refused |
+//! | `order_checks.rs` | checks orders against that history |
 //! | `site.rs` | the site that this machine is bound to |
 //! | `clusters.rs` | the clusters on this machine, their units and nodes |
 //! | `control_loop.rs` | the frame of background work: observe, decide, act, report |
@@ -22,6 +23,7 @@ mod errors;
 pub(crate) mod floor;
 mod history;
 pub(crate) mod inner;
+mod order_checks;
 mod owners;
 pub(crate) mod pending_updates;
 pub(crate) mod permits;
@@ -52,8 +54,7 @@ use inner::RecordedUnit;
 use site::Binding;
 
 pub use clusters::ClusterNode;
-pub use errors::{ExecError, NodeError, OrderError};
-pub use floor::FloorError;
+pub use errors::{ExecError, FloorError, NodeError, OrderError};
 pub(crate) use inner::Inner;
 pub use site::{SiteError, SiteSource};
 

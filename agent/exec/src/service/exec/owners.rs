@@ -10,7 +10,7 @@ use qb_model::ids::Digest;
 use qb_model::trust::{TrustEntry, TrustState, reaches};
 use serde::{Deserialize, Serialize};
 
-use super::floor::FloorError;
+use super::errors::FloorError;
 use crate::host::dir::Dir;
 
 /// Bytes of the file: two digests and a number.

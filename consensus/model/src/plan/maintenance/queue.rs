@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Turns, is_joining, waves};
+use super::released;
+use super::turns::{Turns, is_joining, waves};
 use crate::basics::ids::{Digest, NodeId};
 use crate::orders::action::{Maintenance, Task};
-use crate::plan::permits::released;
 use crate::plan::text;
 use crate::reports::board::MaintenanceStep;
 use crate::site::state::NodeRecord;
@@ -151,5 +151,15 @@ impl<'a> Queue<'a> {
         }
         self.waves.check(node)?;
         if order.task.may_restart() { released::check_majorities(self.turns, node) } else { Ok(()) }
+    }
+}
+
+impl Turns<'_> {
+    /// Whether a node may begin the order with this intent. To ask for many nodes, use one [`Queue`].
+    ///
+    /// # Errors
+    /// What it waits for, as words that follow "waits".
+    pub fn check(&self, node: &NodeRecord, intent: &Digest) -> Result<(), String> {
+        Queue::of(self, intent).check(node)
     }
 }

@@ -1,10 +1,8 @@
-//! Why a claim waits, and what helps.
+//! Why a claim waits.
 
-use super::Schedule;
-use crate::basics::ids::{Millis, NodeId};
+use crate::basics::ids::NodeId;
 use crate::basics::words::{count, fingerprint};
-use crate::plan::waiting::WaitingOn;
-use crate::plan::{text, why};
+use crate::plan::text;
 use crate::site::permit::{Component, Operation};
 use crate::site::state::SiteState;
 
@@ -58,7 +56,7 @@ pub enum Blocker {
     OrderEnded,
 }
 
-fn host(state: &SiteState, node: &NodeId) -> String {
+pub(super) fn host(state: &SiteState, node: &NodeId) -> String {
     let name =
         state.node(node).map(|it| &it.host).or_else(|| state.tombstones().get(node).map(|it| &it.host));
     name.map_or_else(|| fingerprint(&node.0), ToString::to_string)
@@ -97,48 +95,6 @@ impl Blocker {
             Self::Consent => text::no_consent(),
             Self::Halted(node) => text::after_failure(host(node)),
             Self::OrderEnded => text::order_ended(),
-        }
-    }
-}
-
-impl Schedule<'_> {
-    /// The blocker as what `subject` has waited for `since` then. If a failure is the cause, also behind other claims, it
-    /// has the remedy for that failure.
-    pub fn waiting_on(&self, blocker: &Blocker, subject: &str, since: Millis) -> WaitingOn {
-        let (state, board, now) = (self.health.state, self.health.board, self.health.now);
-        let ahead = |blocker: &&Blocker| match blocker {
-            Blocker::Behind { node, operation } => self.blocker(node, *operation),
-            _ => None,
-        };
-        let cause =
-            std::iter::successors(Some(blocker), ahead).take(Operation::ALL.len()).last().unwrap_or(blocker);
-        let mut text = format!("waits {}", blocker.words(state));
-        if cause != blocker && !matches!(cause, Blocker::Behind { .. }) {
-            text = format!("{text}, which waits {}", cause.words(state));
-        }
-        let person = |command: &str| {
-            WaitingOn::person(blocker.code(), subject, &text, since, ("operator", command.to_owned()))
-        };
-        let fault = match cause {
-            Blocker::Redundancy { failed, .. }
-            | Blocker::Workers { failed, .. }
-            | Blocker::Zone { failed }
-            | Blocker::Silent(failed) => {
-                state.node(failed).and_then(|node| why::fault(state, board, node, now))
-            }
-            Blocker::Cordoned { node, .. } => {
-                Some(person(&format!("qb node uncordon {}", host(state, node))))
-            }
-            Blocker::Consent => Some(person("sudo touch /etc/qb/consent")),
-            Blocker::Halted(_) => Some(person("qb node maintenance")),
-            Blocker::Behind { .. } | Blocker::Window | Blocker::OrderEnded => None,
-        };
-        let own = WaitingOn::itself(blocker.code(), subject, text, since);
-        match fault {
-            Some(WaitingOn { clears, role, command, host, .. }) => {
-                WaitingOn { clears, role, command, host, ..own }
-            }
-            None => own,
         }
     }
 }

@@ -1,11 +1,12 @@
 //! Collects what is under way or due: the requests of machines, and the work that the leader orders.
 
+use super::blocker::Blocker;
 use super::health::{Health, is_entering_etcd};
-use super::{Blocker, released};
 use crate::basics::driver::capabilities;
 use crate::basics::ids::{HostName, Millis, Name, NodeId};
 use crate::basics::limits::AGENT_WELL_MS;
 use crate::orders::action::NodeRole;
+use crate::plan::members::reached;
 use crate::plan::{cluster_upgrade, maintenance, removal};
 use crate::reports::board::{MaintenanceStep, REBOOT_MS, StepState};
 use crate::site::assignment::{Citation, Stage};
@@ -110,7 +111,7 @@ pub(super) fn collect<'a>(health: &Health<'a>) -> Vec<Claim<'a>> {
         add_etcd_changes(health, cluster, &mut all);
     }
     add_agent_upgrade(health, &mut all);
-    released::add_reported(health, &mut all);
+    add_reported(health, &mut all);
     for claim in all.iter_mut().filter(|claim| claim.is_holder() && is_overdue(health, claim)) {
         claim.status = Status::Stalled;
     }
@@ -280,7 +281,7 @@ fn add_etcd_changes<'a>(health: &Health<'a>, cluster: &'a Cluster, all: &mut Vec
     let control = nodes.filter(|node| node.phase.role() == Some(NodeRole::ControlPlane));
     if let Some(node) = control.clone().find(|node| is_entering_etcd(node)) {
         all.push(Claim { status: of_stage(health, node, &attach.cites), ..claim(node) });
-    } else if attach.nodes.iter().all(|id| crate::plan::reached(state, id, Stage::Prepare)) {
+    } else if attach.nodes.iter().all(|id| reached(state, id, Stage::Prepare)) {
         let due = control.filter(|node| state.implied(&node.node, Stage::Join).is_some());
         all.extend(due.min_by_key(|node| (&node.host, node.node)).map(claim));
     }
@@ -304,5 +305,30 @@ fn add_agent_upgrade<'a>(health: &Health<'a>, all: &mut Vec<Claim<'a>>) {
                 .node(id)
                 .map(|node| Claim { status: Status::Running, ..Claim::new(state, node, request, since) }),
         );
+    }
+}
+
+/// Adds the maintenance that machines have begun without a permit, so that the leader's orders wait for it. With permits,
+/// that is a power-off, or a restart from before the site used them.
+fn add_reported<'a>(health: &Health<'a>, all: &mut Vec<Claim<'a>>) {
+    let Health { state, board, now, .. } = *health;
+    let counts = |step: MaintenanceStep| if state.uses_permits() { step.is_away() } else { !step.is_final() };
+    for report in board.iter().map(|heard| &heard.report) {
+        for progress in report.maintenance.iter().filter(|progress| counts(progress.step)) {
+            let mut orders = state.maintenance(now).into_iter();
+            let order = orders.find(|(order, cites)| order.round(&cites.digest, now) == progress.cites);
+            let ended =
+                if progress.step == MaintenanceStep::Off { Operation::PowerOff } else { Operation::Reboot };
+            let operation = order.map_or(Some(ended), |(order, _)| order.task.operation());
+            let is_known =
+                all.iter().any(|it| it.node == report.node && it.request.order == Some(progress.cites));
+            if let Some((node, operation)) = state.node(&report.node).zip(operation).filter(|_| !is_known) {
+                let request = Request::new(operation, Phase::Restart, Some(progress.cites));
+                all.push(Claim {
+                    status: Status::Running,
+                    ..Claim::new(state, node, request, progress.since)
+                });
+            }
+        }
     }
 }

@@ -1,17 +1,21 @@
 //! Which nodes are cordoned. The cluster's API is read every half minute, so what a node has done since counts for more.
 
-use super::health::Health;
 use crate::basics::ids::Millis;
 use crate::orders::action::Task;
-use crate::reports::board::{KubernetesHealth, MaintenanceStep, REBOOT_MS};
-use crate::site::state::{MemberUpgrade, NodeRecord};
+use crate::reports::board::{Board, KubernetesHealth, MaintenanceStep, REBOOT_MS};
+use crate::site::state::{MemberUpgrade, NodeRecord, SiteState};
 
 /// Milliseconds by which a reading may be older than its time: it takes a while, and clocks differ.
 const SLACK_MS: u64 = 15_000;
 
 /// Whether a node takes no new pods, apart from a cordon that its reboot or upgrade has just lifted.
-pub(super) fn is_cordoned(health: &Health<'_>, node: &NodeRecord, reading: &KubernetesHealth) -> bool {
-    let Health { state, board, now, .. } = *health;
+pub(super) fn is_cordoned(
+    state: &SiteState,
+    board: &Board,
+    node: &NodeRecord,
+    reading: &KubernetesHealth,
+    now: Millis,
+) -> bool {
     let is_newer = |at: Millis| at.plus(SLACK_MS) > reading.read;
     let reported = board.get(&node.node).into_iter().flat_map(|heard| &heard.report.maintenance);
     let last = reported.filter(|it| !it.step.is_final() || is_newer(it.since)).max_by_key(|it| it.since);

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::cordons::is_cordoned;
 use crate::basics::ids::{Millis, Name, NodeId};
 use crate::orders::action::NodeRole;
-use crate::plan::why::newest_reading;
+use crate::plan::faults::readings::newest;
 use crate::reports::board::{API_SERVER, Board, SETTLE_MS, STORE, STORE_SILENT, Unit};
 use crate::site::assignment::Stage;
 use crate::site::permit::Component;
@@ -109,7 +109,7 @@ impl<'a> Health<'a> {
 
     fn count_members(&self) -> BTreeMap<&'a Name, Members> {
         let mut all = BTreeMap::<_, Members>::new();
-        let read = |(name, cluster)| Some((name, newest_reading(self.state, self.board, cluster, self.now)?));
+        let read = |(name, cluster)| Some((name, newest(self.state, self.board, cluster, self.now)?));
         let readings: BTreeMap<&Name, _> = self.state.clusters().iter().filter_map(read).collect();
         for node in self.state.nodes().values().filter(|node| node.phase.serves() || is_entering_etcd(node)) {
             let Some(cluster) = node.phase.cluster() else { continue };
@@ -122,7 +122,10 @@ impl<'a> Health<'a> {
                 let has_failed = self.is_down(&node.node, Component::Pods);
                 if has_failed {
                     members.failed_workers.push(node.node);
-                } else if readings.get(cluster).is_some_and(|reading| is_cordoned(self, node, reading)) {
+                } else if readings
+                    .get(cluster)
+                    .is_some_and(|reading| is_cordoned(self.state, self.board, node, reading, self.now))
+                {
                     members.cordoned_workers.push(node.node);
                 }
                 if let Some(zone) = self.zone(&node.node) {

@@ -8,7 +8,7 @@
 //! | `claims.rs` | what is under way or due |
 //! | `health.rs`, `cordons.rs` | what has failed, or takes no pods |
 //! | `rules.rs` | whether one more disruption fits |
-//! | `blocker.rs` | why it does not, and what helps |
+//! | `blocker.rs` | why it does not |
 //! | `released.rs` | how machines take turns without permits |
 
 mod blocker;
@@ -27,10 +27,13 @@ pub use rules::worker_budget;
 use crate::basics::driver::capabilities;
 use crate::basics::ids::{Millis, Name, NodeId};
 use crate::orders::action::Action;
+use crate::plan::faults;
+use crate::plan::waiting::WaitingOn;
 use crate::reports::board::Board;
 use crate::site::command::Command;
 use crate::site::permit::{Operation, PermitCommand, Phase, Request};
 use crate::site::state::SiteState;
+use blocker::host;
 use health::Health;
 
 /// Most grants in one log entry, far below what a command may hold.
@@ -100,6 +103,46 @@ impl<'a> Schedule<'a> {
         match &self.claim(node, operation)?.status {
             Status::Waiting(blocker) => Some(blocker),
             _ => None,
+        }
+    }
+
+    /// The blocker as what `subject` has waited for `since` then. If a failure is the cause, also behind other claims, it
+    /// has the remedy for that failure.
+    pub fn waiting_on(&self, blocker: &Blocker, subject: &str, since: Millis) -> WaitingOn {
+        let (state, board, now) = (self.health.state, self.health.board, self.health.now);
+        let ahead = |blocker: &&Blocker| match blocker {
+            Blocker::Behind { node, operation } => self.blocker(node, *operation),
+            _ => None,
+        };
+        let cause =
+            std::iter::successors(Some(blocker), ahead).take(Operation::ALL.len()).last().unwrap_or(blocker);
+        let mut text = format!("waits {}", blocker.words(state));
+        if cause != blocker && !matches!(cause, Blocker::Behind { .. }) {
+            text = format!("{text}, which waits {}", cause.words(state));
+        }
+        let person = |command: &str| {
+            WaitingOn::person(blocker.code(), subject, &text, since, ("operator", command.to_owned()))
+        };
+        let fault = match cause {
+            Blocker::Redundancy { failed, .. }
+            | Blocker::Workers { failed, .. }
+            | Blocker::Zone { failed }
+            | Blocker::Silent(failed) => {
+                state.node(failed).and_then(|node| faults::fault(state, board, node, now))
+            }
+            Blocker::Cordoned { node, .. } => {
+                Some(person(&format!("qb node uncordon {}", host(state, node))))
+            }
+            Blocker::Consent => Some(person("sudo touch /etc/qb/consent")),
+            Blocker::Halted(_) => Some(person("qb node maintenance")),
+            Blocker::Behind { .. } | Blocker::Window | Blocker::OrderEnded => None,
+        };
+        let own = WaitingOn::itself(blocker.code(), subject, text, since);
+        match fault {
+            Some(WaitingOn { clears, role, command, host, .. }) => {
+                WaitingOn { clears, role, command, host, ..own }
+            }
+            None => own,
         }
     }
 

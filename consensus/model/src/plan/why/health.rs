@@ -1,183 +1,21 @@
-//! What a cluster's own API says of it, and what its pods reach.
+//! What a cluster that serves waits for.
 
-use std::collections::BTreeSet;
-
-use super::{Planned, UNHEALTHY};
 use crate::basics::driver::capabilities;
-use crate::basics::ids::{Millis, NodeId};
+use crate::basics::ids::Millis;
 use crate::orders::action::NodeRole;
 use crate::orders::settings::{OPEN_FIREWALL, OVERLAY_PORT};
+use crate::plan::faults::planned::Planned;
+use crate::plan::faults::readings::{UNHEALTHY, kubernetes};
+use crate::plan::faults::unhealthy;
 use crate::plan::text;
 use crate::plan::waiting::{Clears, WaitingOn};
 use crate::reports::board::{
-    ADDRESS_CHANGE, BLOCKED, BLOCKING_RULES, Board, CUT, DNS, HOST_ADDRESS, KubernetesHealth, NodeCondition,
-    POD_NETWORK, POD_NETWORK_WITHOUT_DNS, PathFault, SETTLE_MS, SILENT_MS, Subject, Trouble, Unit,
+    ADDRESS_CHANGE, BLOCKING_RULES, Board, HOST_ADDRESS, NodeCondition, PathFault, Subject,
 };
-use crate::site::state::{Cluster, NodeRecord, SiteState};
+use crate::site::state::{Cluster, SiteState};
 
 /// The code of `waiting_on` after a change, until Kubernetes was seen to work.
 pub const STARTING: &str = "kubernetes.starting";
-
-/// A node's reading of the cluster's API, if it is recent.
-fn reading<'a>(
-    board: &'a Board,
-    cluster: &Cluster,
-    node: &NodeId,
-    now: Millis,
-) -> Option<&'a KubernetesHealth> {
-    let heard = board.get(node)?;
-    let upkeep = heard.report.upkeep.as_ref().filter(|upkeep| upkeep.cluster == cluster.name)?;
-    upkeep.kubernetes.as_ref().filter(|health| now.since(heard.at) < SILENT_MS && health.is_fresh(now))
-}
-
-/// The latest reading of a cluster's API; none if all are old.
-pub(crate) fn newest<'a>(
-    state: &SiteState,
-    board: &'a Board,
-    cluster: &Cluster,
-    now: Millis,
-) -> Option<&'a KubernetesHealth> {
-    let readers = board.readers().filter_map(|id| state.node(id)).filter(|node| {
-        node.phase.cluster() == Some(&cluster.name) && node.phase.role() == Some(NodeRole::ControlPlane)
-    });
-    // One API server that does not answer says nothing of the nodes.
-    readers
-        .filter_map(|node| reading(board, cluster, &node.node, now))
-        .max_by_key(|health| (health.nodes > 0, health.after == cluster.changed(), health.read))
-}
-
-/// What a member waits for whose Node object is missing.
-pub(super) fn unregistered(
-    state: &SiteState,
-    board: &Board,
-    cluster: &Cluster,
-    node: &NodeRecord,
-    now: Millis,
-) -> Option<WaitingOn> {
-    let (health, host) = (newest(state, board, cluster, now)?, node.host.as_str());
-    let mut missing = health.troubles.iter().filter(|trouble| trouble.is_unregistered());
-    let trouble = missing.find(|trouble| trouble.subject() == Subject::Node(host))?;
-    let since = trouble.since.unwrap_or(health.read);
-    Some(WaitingOn {
-        command: Some(health.remedy(trouble, &cluster.name)),
-        // Clients of all releases show a node with this code as broken.
-        ..WaitingOn::itself(UNHEALTHY, host, text::unregistered(), since)
-    })
-}
-
-/// Whether a restore advances by itself, up to the first reading in which the restored cluster works or has a fault.
-pub fn is_restoring(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) -> bool {
-    cluster.restore.as_ref().is_some_and(|restore| {
-        let waits = || super::of_cluster(state, board, cluster, now);
-        if restore.goes_on() || cluster.attach.as_ref().is_some_and(|attach| attach.cites == restore.cites) {
-            return waits().is_none_or(|waits| waits.clears == Clears::Itself);
-        }
-        restore.since == cluster.changed()
-            && now.since(restore.since) < SETTLE_MS
-            // A machine that reboots right after the restore is not part of it.
-            && state.members(&cluster.name).all(|node| board.answers(&node.node, now))
-            && waits().is_some_and(|waits| waits.code == STARTING)
-    })
-}
-
-/// The newest reading by a control plane node. Nodes that are silent are left out of its troubles: the site knows that
-/// already, and says it of the machine.
-pub fn kubernetes(
-    state: &SiteState,
-    board: &Board,
-    cluster: &Cluster,
-    now: Millis,
-) -> Option<KubernetesHealth> {
-    let read = |node| reading(board, cluster, node, now);
-    let members: Vec<_> = state.members(&cluster.name).collect();
-    let newest = newest(state, board, cluster, now)?;
-    let silent = |about: Subject<'_>| {
-        let node = members.iter().find(|n| Subject::Node(n.host.as_str()) == about);
-        node.is_some_and(|n| board.get(&n.node).is_none_or(|heard| now.since(heard.at) >= SILENT_MS))
-    };
-    let mut health = newest.clone();
-    // Each reader knows only which nodes it does not reach itself.
-    let (mut pairs, mut blocked) = (Vec::new(), std::collections::BTreeMap::new());
-    let api_server = newest.troubles.iter().find(|trouble| trouble.subject() == Subject::ApiServer);
-    for reader in &members {
-        if let Some(trouble) = api_server
-            && read(&reader.node) == Some(newest)
-        {
-            health.pod_nodes.insert(trouble.about.clone(), reader.host.to_string());
-        }
-        let unreached = read(&reader.node).map(|health| health.unreached.as_slice()).unwrap_or_default();
-        pairs.extend(unreached.iter().map(|node| (reader.host.as_str(), node.as_str())));
-        let own = read(&reader.node).into_iter().flat_map(|health| &health.blocked);
-        blocked.extend(own.filter_map(|(node, state)| Some((node.as_str(), PathFault::of(state)?))));
-    }
-    let is_reported = |name: &str| {
-        let about = Subject::Node(name);
-        let node = members.iter().find(|node| node.host.as_str() == name);
-        let units = node.and_then(|node| board.get(&node.node)).map(|heard| heard.report.units.as_slice());
-        let says_itself = units.unwrap_or_default().iter().any(|unit| unit.name == POD_NETWORK && !unit.well);
-        silent(about) || says_itself || newest.troubles.iter().any(|trouble| trouble.subject() == about)
-    };
-    pairs.retain(|(one, other)| !is_reported(one) && !is_reported(other));
-    blocked.retain(|node, _| !is_reported(node));
-    pairs.retain(|(_, other)| !blocked.contains_key(other));
-    let blocked = blocked.into_iter().map(|(node, fault)| {
-        Trouble::of_core(Subject::Node(node).to_string(), format!("{BLOCKED}{}", fault.state()))
-    });
-    health.troubles.retain(|trouble| trouble.is_unregistered() || !silent(trouble.subject()));
-    // After the nodes, which are worse.
-    let nodes =
-        health.troubles.iter().take_while(|trouble| matches!(trouble.subject(), Subject::Node(_))).count();
-    health.troubles.splice(nodes..nodes, cuts(pairs).into_iter().chain(blocked));
-    Some(health)
-}
-
-/// Names as few nodes as explain all pairs whose pods do not reach each other: one node with a dead pod network is one
-/// trouble, however many others miss it. Of two nodes that explain as much, the unreached one is named.
-fn cuts(mut pairs: Vec<(&str, &str)>) -> Vec<Trouble> {
-    let mut troubles = Vec::new();
-    loop {
-        let (readers, unreached) = (pairs.iter().map(|pair| pair.0), pairs.iter().map(|pair| pair.1));
-        let Some(node) = readers.chain(unreached).max_by_key(|node| missed(&pairs, node).len()) else {
-            return troubles;
-        };
-        let others = missed(&pairs, node);
-        let whose = match others.len() {
-            1 => others.into_iter().collect(),
-            n => format!("{n} other nodes"),
-        };
-        let reason = format!("{CUT}{whose}");
-        troubles.push(Trouble::of_core(Subject::Node(node).to_string(), reason));
-        pairs.retain(|(one, other)| *one != node && *other != node);
-    }
-}
-
-/// The nodes that a node forms pairs with.
-fn missed<'a>(pairs: &[(&'a str, &'a str)], node: &str) -> BTreeSet<&'a str> {
-    let both_ways = pairs.iter().flat_map(|(one, other)| [(*one, *other), (*other, *one)]);
-    both_ways.filter(|(one, _)| *one == node).map(|(_, other)| other).collect()
-}
-
-/// The units of a node that are not well, without what follows from something else that is reported: where no pod of a
-/// cluster's DNS is ready, no node's pods reach it.
-pub fn unhealthy_units<'a>(
-    state: &SiteState,
-    board: &'a Board,
-    cluster: &Cluster,
-    node: &NodeId,
-    now: Millis,
-) -> Vec<&'a Unit> {
-    let has_no_dns = || {
-        let health = newest(state, board, cluster, now);
-        health.is_some_and(|health| health.troubles.iter().any(|trouble| trouble.about == DNS))
-    };
-    let units = board.get(node).map(|heard| heard.report.units.as_slice()).unwrap_or_default();
-    let unwell = units.iter().filter(|unit| unit.cluster == cluster.name && !unit.well);
-    let causes = unwell.filter(|unit| {
-        let is_dns = unit.name == POD_NETWORK && unit.state == POD_NETWORK_WITHOUT_DNS;
-        !is_dns || !has_no_dns()
-    });
-    causes.collect()
-}
 
 /// What a cluster that serves waits for: a fault of a member, one in Kubernetes, or the end of a planned restart.
 pub(super) fn of(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) -> Option<WaitingOn> {
@@ -201,7 +39,7 @@ pub(super) fn of(state: &SiteState, board: &Board, cluster: &Cluster, now: Milli
     if of_api.as_ref().is_some_and(|waits| waits.code != STARTING) {
         return of_api;
     }
-    let expected = state.members(&cluster.name).find_map(|node| super::unhealthy(state, board, node, now));
+    let expected = state.members(&cluster.name).find_map(|node| unhealthy(state, board, node, now));
     let restarts = expected.map(|waits| {
         let text = text::restarting(waits.subject, waits.text);
         WaitingOn::itself(STARTING, name, text, waits.since)
@@ -256,42 +94,4 @@ fn of_kubernetes(state: &SiteState, board: &Board, cluster: &Cluster, now: Milli
         command: Some(health.remedy(trouble, &cluster.name)),
         ..WaitingOn::itself(STARTING, name, text::starting(trouble), trouble.since.unwrap_or(health.read))
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_cut_names_as_few_nodes_as_explain_it() {
-        for (pairs, expected) in [
-            (vec![], vec![]),
-            (vec![("cp-1", "web-1")], vec!["node web-1: its pods cannot communicate with pods on cp-1"]),
-            // Both say it.
-            (
-                vec![("cp-1", "cp-2"), ("cp-2", "cp-1")],
-                vec!["node cp-1: its pods cannot communicate with pods on cp-2"],
-            ),
-            // A dead worker, seen by three.
-            (
-                vec![("cp-1", "web-1"), ("cp-2", "web-1"), ("cp-3", "web-1")],
-                vec!["node web-1: its pods cannot communicate with pods on 3 other nodes"],
-            ),
-            // The reader's own network is dead.
-            (
-                vec![("cp-1", "web-1"), ("cp-1", "web-2"), ("cp-1", "cp-2"), ("cp-2", "cp-1")],
-                vec!["node cp-1: its pods cannot communicate with pods on 3 other nodes"],
-            ),
-            (
-                vec![("cp-1", "web-1"), ("cp-2", "web-1"), ("cp-1", "web-2")],
-                vec![
-                    "node web-1: its pods cannot communicate with pods on 2 other nodes",
-                    "node web-2: its pods cannot communicate with pods on cp-1",
-                ],
-            ),
-        ] {
-            let found: Vec<String> = cuts(pairs.clone()).iter().map(Trouble::to_string).collect();
-            assert_eq!(found, expected, "{pairs:?}");
-        }
-    }
 }

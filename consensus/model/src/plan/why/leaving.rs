@@ -1,8 +1,11 @@
 //! What a leaving node waits for until a control plane member has removed it from the cluster.
 
-use super::Diagnosis;
+use super::causes;
 use crate::basics::ids::{Millis, NodeId};
 use crate::orders::action::NodeRole;
+use crate::plan::faults::diagnosis::Diagnosis;
+use crate::plan::faults::machine::check_agent;
+use crate::plan::faults::unhealthy;
 use crate::plan::removal::{self, Quorum, Wait};
 use crate::plan::text;
 use crate::plan::waiting::WaitingOn;
@@ -26,7 +29,7 @@ pub(super) fn of(
     let queued = || {
         let is_early = cluster.removals.keys().take(MAX_REMOVALS).any(|id| id == node);
         let is_due = is_early || removal.member.role == NodeRole::ControlPlane;
-        let waits = is_due.then(|| super::queued(state, board, node, Operation::Detach, now))??;
+        let waits = is_due.then(|| causes::queued(state, board, node, Operation::Detach, now))??;
         Some(WaitingOn { code: "node.release".to_owned(), ..waits })
     };
     Some(match removal::wait(state, board, cluster, node, now)? {
@@ -83,8 +86,8 @@ fn quorum(diagnosis: Diagnosis<'_>, host: &str, lost: &Quorum, since: Millis) ->
     let silent = lost.silent.as_ref().map(ToString::to_string).unwrap_or_default();
     let text = text::removal_quorum(&silent, lost.answer, lost.members);
     let member = state.members(&cluster.name).find(|node| node.host.as_str() == silent);
-    let fault = member.and_then(|node| super::unhealthy(state, board, node, now));
-    super::check_agent("release.quorum", host, text, since, &silent).with_remedy_of(fault)
+    let fault = member.and_then(|node| unhealthy(state, board, node, now));
+    check_agent("release.quorum", host, text, since, &silent).with_remedy_of(fault)
 }
 
 /// The waiting reason of a node that cannot join the control plane until another one has left it.

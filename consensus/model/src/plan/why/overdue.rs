@@ -1,12 +1,15 @@
 //! Limits how long a wait may be shown as clearing by itself. Every wait of a node or a cluster passes through here.
 
-use super::{STARTING, UNHEALTHY};
+use super::health::STARTING;
 use crate::basics::ids::{Millis, Name};
+use crate::plan::faults::readings::UNHEALTHY;
 use crate::plan::waiting::{Clears, WaitingOn};
 use crate::reports::board::{Board, REBOOT_MS};
 use crate::site::permit::Operation;
 use crate::site::state::{NodeRecord, SiteState};
 
+/// The code of `waiting_on` while a rotation advances by itself.
+pub(super) const ROTATING: &str = "rotation.running";
 /// Milliseconds for which nothing may advance: as long as the longest planned outage.
 const LIMIT_MS: u64 = REBOOT_MS;
 
@@ -24,7 +27,7 @@ pub(super) fn check(
     let advances = |name: &Name| state.members(name).any(|node| is_at_work(state, board, node, now));
     let command = match (waits.code.as_str(), cluster) {
         // A rotation applies the limit to each obstacle. The import of images reports when it stops advancing.
-        (crate::plan::rotation::ROTATING | "upgrade.images", _) => return waits,
+        (ROTATING | "upgrade.images", _) => return waits,
         ("node.admission", _) | (_, None) => "run `journalctl -u qb-agent` on that machine".to_owned(),
         (STARTING | UNHEALTHY, Some(name)) => format!("qb cluster show {name}"),
         (_, Some(name)) if advances(name) => return waits,

@@ -1,8 +1,10 @@
 //! What an upgrade of a cluster waits for.
 
-use super::{check_agent, checking, held, on_node, working};
+use super::causes::{checking, held, on_node};
 use crate::basics::ids::{Millis, NodeId};
 use crate::plan::cluster_upgrade::{self, Wait};
+use crate::plan::faults::machine::{check_agent, working};
+use crate::plan::faults::unhealthy;
 use crate::plan::permits::{Blocker, Schedule, Status};
 use crate::plan::text;
 use crate::plan::waiting::WaitingOn;
@@ -95,7 +97,7 @@ pub(super) fn of(state: &SiteState, board: &Board, cluster: &Cluster, now: Milli
         Some(Wait::Images(id)) => images(board, (&id, &host(&id)), name, upgrade),
         Some(Wait::Unwell(id)) => {
             let waits = person(&host(&id), text::until_healthy(host(&id)));
-            waits.with_remedy_of(super::unhealthy(state, board, node(&id)?, now))
+            waits.with_remedy_of(unhealthy(state, board, node(&id)?, now))
         }
         None => WaitingOn::itself("upgrade.order", name, text::upgrade_order(), last_progress(upgrade)),
     })

@@ -14,8 +14,7 @@ use qb_orders::{ErrorKind, Order};
 use serde_json::json;
 
 use super::applications;
-use super::settings::Secrets;
-use super::site::{Plan, Site, Software, Wanted};
+use super::site::{Plan, Secrets, Site, Software, Wanted};
 use crate::args::values;
 use crate::cmd::apply::compare::{Change, compare, differing, resolve};
 use crate::cmd::apply::file::SiteFile;

@@ -1,6 +1,5 @@
 //! Plans the settings of a template that need a secret or another file: registries, backup targets and alert channels.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use qb_model::NodeId;
@@ -11,14 +10,13 @@ use qb_model::fleet::step::{Choice, Step};
 use qb_orders::Request;
 
 use super::plan::Planner;
-use super::site::Members;
+use super::site::{Members, Secrets};
 use crate::cmd::alert::channel::ChannelArgs;
 use crate::cmd::apply::compare::{Change, Comparison, key};
 use crate::cmd::apply::registries;
 use crate::cmd::apply::settings::parse_flags;
 use crate::cmd::backup::target::TargetArgs;
 use crate::cmd::fleet::sign::is_fresh;
-use crate::cmd::secret::WithSecret;
 use crate::error::CliError;
 
 fn flags(fields: &Values) -> impl Iterator<Item = (&str, &String)> {
@@ -63,9 +61,6 @@ fn draft_holder() -> Holder {
     key[0] = 0x58;
     Holder { node: NodeId(key), sealed: Vec::new() }
 }
-
-/// Secrets by the key of their setting.
-pub(super) type Secrets = BTreeMap<String, WithSecret>;
 
 impl Planner<'_> {
     /// Compares registries, targets and channels, too. Returns the secrets of these.

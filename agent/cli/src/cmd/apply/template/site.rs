@@ -29,6 +29,9 @@ pub(super) struct Software {
 /// Channels with their secrets, by name and fields.
 type CheckedChannels = BTreeMap<(String, Values), WithSecret>;
 
+/// Secrets by the key of their setting.
+pub(super) type Secrets = BTreeMap<String, WithSecret>;
+
 /// What is known of one site.
 pub(super) struct Site<'a> {
     pub id: SiteId,

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use qb_model::Name;
 use qb_model::action::{Action, VolumeBackups};
 
-use super::place::PlaceArgs;
+use self::offline::OfflineArgs;
 use crate::args::values;
 use crate::change::Change;
 use crate::context::Ctx;
@@ -97,19 +97,6 @@ impl EnableArgs {
         let Self { cluster, neighbours, limit } = self;
         VolumeBackups { cluster, enabled: true, neighbours, kib_per_s: limit.unwrap_or(0) }
     }
-}
-
-/// Repositories at a target, and the key that opens them.
-#[derive(Debug, clap::Args)]
-pub struct OfflineArgs {
-    /// The target.
-    #[command(flatten)]
-    pub place: PlaceArgs,
-    /// Only the repository with this name
-    pub repository: Option<String>,
-    /// The key that opens the site's backups, by its name in `qb key list`
-    #[arg(long, value_name = "NAME")]
-    pub with: Name,
 }
 
 impl VolumesCommand {

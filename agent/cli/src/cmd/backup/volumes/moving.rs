@@ -11,6 +11,7 @@ use qb_model::action::{Action, Role, Standing, VolumeRestore};
 use qb_model::board::SILENT_MS;
 use qb_model::drain::DrainChoices;
 use qb_model::fields::ObjectId;
+use qb_model::intent::ObjectRef;
 use qb_model::limits::HOUR_MS;
 use qb_portal::view::{NodeState, NodeView, NodeVolumesView};
 use qb_targets::restic::RepositoryName;
@@ -23,7 +24,6 @@ use crate::change::Change;
 use crate::change::confirm::Confirm;
 use crate::cmd::checked;
 use crate::cmd::cluster::detach::{ends_control_plane, find_members};
-use crate::cmd::cluster::expectation;
 use crate::cmd::cluster::follow::{Goal, follow};
 use crate::cmd::node::maintain;
 use crate::context::session::Session;
@@ -203,7 +203,10 @@ impl Move<'_> {
 
     fn detach(&self) -> Change {
         let action = Action::ClusterDetach { cluster: self.cluster.clone(), nodes: vec![self.old.id] };
-        Change { expect: vec![expectation(self.cluster)], ..self.step(action.with_drain(self.choices)) }
+        Change {
+            expect: vec![ObjectRef::Cluster(self.cluster.clone())],
+            ..self.step(action.with_drain(self.choices))
+        }
     }
 
     fn lines(&self, pinned: &Pinned) -> Vec<String> {
@@ -288,7 +291,9 @@ impl Move<'_> {
             .await?;
         session.refresh_verified().await?;
         let backup = self.step(Action::ClusterBackup { cluster: self.cluster.clone() });
-        let asked = session.change(&Change { expect: vec![expectation(self.cluster)], ..backup }).await?;
+        let asked = session
+            .change(&Change { expect: vec![ObjectRef::Cluster(self.cluster.clone())], ..backup })
+            .await?;
         let intent = asked.map(|view| view.digest.to_string()).unwrap_or_default();
         let (host, last) = (&self.old.name, std::sync::OnceLock::new());
         until_done(session, WAIT, LIST, async |session: &Session<'_>| {

@@ -5,19 +5,32 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use qb_backup::OpenError;
-use qb_model::Millis;
 use qb_model::words::fingerprint;
+use qb_model::{Millis, Name};
 use qb_targets::restic::{PASSWORD, Repositories, Repository, RepositoryName, Server};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 use zeroize::Zeroizing;
 
-use super::OfflineArgs;
+use crate::cmd::backup::place::PlaceArgs;
 use crate::cmd::backup::{fetch, show};
 use crate::context::Ctx;
 use crate::error::{CliError, sentence};
 use crate::text::{clean, names};
+
+/// Repositories at a target, and the key that opens them.
+#[derive(Debug, clap::Args)]
+pub struct OfflineArgs {
+    /// The target.
+    #[command(flatten)]
+    pub place: PlaceArgs,
+    /// Only the repository with this name
+    pub repository: Option<String>,
+    /// The key that opens the site's backups, by its name in `qb key list`
+    #[arg(long, value_name = "NAME")]
+    pub with: Name,
+}
 
 /// Opens a repository's sealed password with the seed of a key.
 pub(super) fn open_password(

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::*;
+use crate::nodes::drain::blockers::Options;
 
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 

@@ -2,7 +2,9 @@
 //!
 //! A command that deletes data is named only when no other fault explains the symptom, and restarts have not helped.
 
-use super::{UNHEALTHY, check_agent, planned};
+use super::machine::check_agent;
+use super::readings::UNHEALTHY;
+use super::restarts::downtime_ms;
 use crate::basics::ids::Millis;
 use crate::orders::action::{self, Action, EtcdMember};
 use crate::plan::waiting::WaitingOn;
@@ -34,11 +36,11 @@ impl Fault {
 
 /// A cluster at one moment.
 #[derive(Clone, Copy)]
-pub(super) struct Diagnosis<'a> {
-    pub(super) state: &'a SiteState,
-    pub(super) board: &'a Board,
-    pub(super) cluster: &'a Cluster,
-    pub(super) now: Millis,
+pub(crate) struct Diagnosis<'a> {
+    pub(crate) state: &'a SiteState,
+    pub(crate) board: &'a Board,
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) now: Millis,
 }
 
 impl Diagnosis<'_> {
@@ -163,7 +165,7 @@ impl Diagnosis<'_> {
     /// Whether a unit has been unhealthy for longer than its repair or a planned restart takes.
     fn has_lasted(self, node: &NodeRecord, unit: &Unit) -> bool {
         let Self { state, board, cluster, now } = self;
-        let planned = planned::downtime_ms(state, board, cluster, node, now).unwrap_or(0);
+        let planned = downtime_ms(state, board, cluster, node, now).unwrap_or(0);
         let repair_ms = match Fault::of(unit) {
             Fault::EtcdDown if self.is_damaged(node) => DAMAGED_MS,
             fault => fault.repair_ms(),
@@ -182,7 +184,7 @@ impl Diagnosis<'_> {
     }
 
     /// Adds the remedy to a wait whose cause is that etcd has no quorum.
-    pub(super) fn without_quorum(self, waits: WaitingOn) -> WaitingOn {
+    pub(crate) fn without_quorum(self, waits: WaitingOn) -> WaitingOn {
         let Self { state, board, cluster, now } = self;
         let name = &cluster.name;
         let members = Vec::from_iter(state.members(name).filter(|node| is_control_plane(node)));

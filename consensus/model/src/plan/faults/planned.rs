@@ -4,18 +4,19 @@
 //! from that is expected, and only for a limited time. This decides a cluster's state and its alert. Planners do not use
 //! it: for them, a node that is down on purpose is down.
 
-use super::{Diagnosis, kubernetes, silence, unhealthy_units};
+use super::diagnosis::Diagnosis;
+use super::machine::silence;
+use super::readings::{kubernetes, unhealthy_units};
+use super::restarts::{downtime_ms, reboots};
 use crate::basics::ids::Millis;
-use crate::plan::maintenance::is_control_plane;
+use crate::plan::members::is_control_plane;
 use crate::plan::waiting::WaitingOn;
 use crate::reports::board::{
-    API_SERVER, Board, KubernetesHealth, MaintenanceStep, NodeCondition, NodeReport, PLANNED_RESTART,
-    POD_NETWORK, REBOOT_MS, SETTLE_MS, STORE, Subject, Trouble, Unit,
+    API_SERVER, Board, KubernetesHealth, NodeCondition, POD_NETWORK, REBOOT_MS, SETTLE_MS, SILENT_MS, STORE,
+    Subject, Trouble, Unit,
 };
-use crate::site::state::{Cluster, MemberUpgrade, NodeRecord, SiteState};
+use crate::site::state::{Cluster, NodeRecord, SiteState};
 
-/// Milliseconds for which a planned restart explains a service that is down. A reboot has [`REBOOT_MS`].
-const RESTART_MS: u64 = 300_000;
 /// The units that fail on any node while the control plane has no majority.
 const NEED_MAJORITY: [&str; 3] = [API_SERVER, STORE, POD_NETWORK];
 
@@ -29,55 +30,6 @@ pub struct Planned<'a> {
     restarts: Vec<(&'a NodeRecord, u64)>,
     /// Whether the control plane loses its majority with any one node.
     needs_all: bool,
-}
-
-/// Whether a machine reboots for maintenance, or has just done so.
-fn reboots(state: &SiteState, report: &NodeReport, now: Millis) -> bool {
-    let was_ordered = || {
-        state
-            .maintenance(now)
-            .iter()
-            .any(|(order, _)| order.task.may_restart() && order.nodes.contains(&report.node))
-    };
-    let has_restarted = || now.since(report.started) < REBOOT_MS && was_ordered();
-    if report.maintenance.is_empty() {
-        // After a boot, the agent reports before its executor has said how far the maintenance is.
-        return now.since(report.started) < SETTLE_MS && was_ordered();
-    }
-    report.maintenance.iter().any(|progress| match progress.step {
-        MaintenanceStep::Rebooting | MaintenanceStep::Off => now.since(progress.since) < REBOOT_MS,
-        MaintenanceStep::Returning => has_restarted(),
-        MaintenanceStep::Done => now.since(progress.since) < SETTLE_MS && has_restarted(),
-        MaintenanceStep::Draining | MaintenanceStep::Updating | MaintenanceStep::Failed => false,
-    })
-}
-
-/// Whether qb restarts services on a machine, or has just done so.
-fn restarts_services(cluster: &Cluster, report: &NodeReport, now: Millis) -> bool {
-    let upgrades = match cluster.upgrade.as_ref().and_then(|upgrade| upgrade.nodes.get(&report.node)) {
-        Some(MemberUpgrade::Ordered { .. }) => true,
-        Some(MemberUpgrade::Done { at }) => now.since(*at) < SETTLE_MS,
-        _ => false,
-    };
-    let restores = cluster.restore.as_ref().is_some_and(|restore| {
-        restore.node == report.node && (restore.goes_on() || now.since(restore.since) < SETTLE_MS)
-    });
-    upgrades || restores || report.units.iter().any(|unit| unit.name == PLANNED_RESTART)
-}
-
-/// The milliseconds for which a member may be down; none unless it restarts as planned.
-pub(super) fn downtime_ms(
-    state: &SiteState,
-    board: &Board,
-    cluster: &Cluster,
-    node: &NodeRecord,
-    now: Millis,
-) -> Option<u64> {
-    let report = &board.get(&node.node)?.report;
-    if reboots(state, report, now) {
-        return Some(REBOOT_MS);
-    }
-    (board.answers(&node.node, now) && restarts_services(cluster, report, now)).then_some(RESTART_MS)
 }
 
 impl<'a> Planned<'a> {
@@ -130,13 +82,13 @@ impl<'a> Planned<'a> {
     }
 
     /// What is wrong with a member, and does not follow from a planned restart.
-    pub(super) fn fault(&self, node: &NodeRecord) -> Option<WaitingOn> {
+    pub(crate) fn fault(&self, node: &NodeRecord) -> Option<WaitingOn> {
         let Self { state, board, cluster, now, .. } = *self;
         if let Some(silent) = silence(board, node, now) {
             let heard = board.get(&node.node)?;
             let is_away = heard.report.maintenance.iter().any(|progress| progress.step.is_away());
             // The voters' verdict that it is gone can outlast its first reports after the boot.
-            let is_back = now.since(heard.at) < super::SILENT_MS && reboots(state, &heard.report, now);
+            let is_back = now.since(heard.at) < SILENT_MS && reboots(state, &heard.report, now);
             let is_planned = is_back || (is_away && now.since(heard.at) < REBOOT_MS);
             return (!is_planned).then_some(silent);
         }

@@ -9,11 +9,11 @@ use qb_portal::view::{
     NodeUpgradeView,
 };
 
-use super::views::SiteData;
+use super::SiteData;
 
 /// What the upgrade of the agents waits for. This node does not know since when the leader has received
 /// reports, so it reports no node as late.
-pub fn wait(data: &SiteData<'_>) -> Option<WaitingOn> {
+fn wait(data: &SiteData<'_>) -> Option<WaitingOn> {
     let voters = data.raft.voters.values().copied().collect();
     waiting_on(&UpgradeInput {
         state: data.state,
@@ -27,7 +27,7 @@ pub fn wait(data: &SiteData<'_>) -> Option<WaitingOn> {
 }
 
 /// The site's last upgrade of agents.
-pub fn of_site(data: &SiteData<'_>) -> Option<AgentUpgradeView> {
+pub(super) fn of_site(data: &SiteData<'_>) -> Option<AgentUpgradeView> {
     let upgrade = data.state.agent_upgrade()?;
     Some(AgentUpgradeView {
         intent: upgrade.cites.digest,
@@ -48,7 +48,7 @@ pub fn of_site(data: &SiteData<'_>) -> Option<AgentUpgradeView> {
 }
 
 /// The last upgrade of a cluster.
-pub fn of_cluster(state: &SiteState, cluster: &Cluster) -> Option<ClusterUpgradeView> {
+pub(super) fn of_cluster(state: &SiteState, cluster: &Cluster) -> Option<ClusterUpgradeView> {
     let upgrade = cluster.upgrade.as_ref()?;
     Some(ClusterUpgradeView {
         intent: upgrade.cites.digest,
@@ -66,7 +66,7 @@ pub fn of_cluster(state: &SiteState, cluster: &Cluster) -> Option<ClusterUpgrade
 }
 
 /// The state of a node in the upgrade of agents.
-pub fn of_node(state: &SiteState, node: &NodeId) -> Option<NodeUpgradeView> {
+pub(super) fn of_node(state: &SiteState, node: &NodeId) -> Option<NodeUpgradeView> {
     let upgrade = state.agent_upgrade()?;
     let failed = match &upgrade.phase {
         UpgradePhase::Halted { node: Some(failed), why } if failed == node => Some(why.clone()),
