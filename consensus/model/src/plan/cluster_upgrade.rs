@@ -107,11 +107,11 @@ fn without_images(
     if !open.clone().any(|node| node.phase.role() == Some(NodeRole::ControlPlane)) {
         return None;
     }
-    let lacks = |heard: &ReceivedReport| {
-        let ahead = heard.report.ahead.as_ref();
+    let lacks = |received: &ReceivedReport| {
+        let ahead = received.report.ahead.as_ref();
         // Agents of earlier releases import images only when it is their turn.
-        heard.report.level >= IMAGES_AHEAD_LEVEL
-            && now.since(heard.at) < IMAGES_SILENT_MS
+        received.report.level >= IMAGES_AHEAD_LEVEL
+            && now.since(received.at) < IMAGES_SILENT_MS
             && !ahead.is_some_and(|ahead| ahead.bundle == upgrade.bundle && ahead.done)
     };
     open.find(|node| board.get(&node.node).is_some_and(lacks)).map(|node| node.node)

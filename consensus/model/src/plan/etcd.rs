@@ -57,7 +57,7 @@ pub fn check(state: &SiteState, board: &Board, member: &EtcdMember, now: Millis)
 pub fn needs_recovery(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis) -> bool {
     let serves = |node: &NodeRecord| {
         etcd_answers(board, &node.node, now)
-            && board.get(&node.node).map(|heard| &heard.report).is_some_and(|report| {
+            && board.get(&node.node).map(|received| &received.report).is_some_and(|report| {
                 report.upkeep.is_some()
                     && report.units.iter().all(|unit| unit.well || unit.name != API_SERVER)
             })

@@ -13,7 +13,7 @@ pub fn check(state: &SiteState, board: &Board, name: &Name, now: Millis) -> Resu
     let options = state.options(name).map(|(_, cites)| cites.digest);
     let orders = state.maintenance(now);
     for member in state.members(name) {
-        let (host, report) = (&member.host, board.get(&member.node).map(|heard| &heard.report));
+        let (host, report) = (&member.host, board.get(&member.node).map(|received| &received.report));
         let begun = report.map_or(&[][..], |report| &report.maintenance);
         // Machines of the pool are restarted without a drain.
         for (order, cites) in &orders {

@@ -135,7 +135,7 @@ impl<'a> Healing<'a> {
                     })
                 })?
             } else {
-                ("is silent".to_owned(), self.board.get(&node.node).map(|heard| heard.at))
+                ("is silent".to_owned(), self.board.get(&node.node).map(|received| received.at))
             };
             let text = text.chars().filter(|c| is_plain_text(c.encode_utf8(&mut [0; 4]))).take(100).collect();
             Some(Unhealthy { node, text, since: since.unwrap_or_default().max(self.watching) })
@@ -146,9 +146,9 @@ impl<'a> Healing<'a> {
     /// Whether people's orders are at work on a node, so that it may seem unhealthy. An overdue restart does not count.
     fn is_worked_on(&self, node: &NodeRecord) -> bool {
         let cluster = node.phase.cluster().and_then(|name| self.state.cluster(name));
-        let is_maintained = self.board.get(&node.node).is_some_and(|heard| {
-            let is_recent = self.now.since(heard.at) < REBOOT_MS;
-            heard
+        let is_maintained = self.board.get(&node.node).is_some_and(|received| {
+            let is_recent = self.now.since(received.at) < REBOOT_MS;
+            received
                 .report
                 .maintenance
                 .iter()

@@ -60,7 +60,7 @@ impl SiteState {
     pub fn below_level(&self, board: &Board, level: u32) -> Vec<HostName> {
         // Permits have already locked older agents out, so a machine that is off need not be waited for.
         let least = if self.uses_permits() { crate::site::permit::LEVEL } else { 0 };
-        let knows = |node| board.get(node).map_or(least, |heard| heard.report.level) >= level;
+        let knows = |node| board.get(node).map_or(least, |received| received.report.level) >= level;
         self.nodes().iter().filter(|(id, _)| !knows(id)).map(|(_, node)| node.host.clone()).collect()
     }
 
@@ -68,7 +68,7 @@ impl SiteState {
     /// agent that holds `board` has just started. Empty if the answer is known, whether it is yes or no.
     pub fn awaited_for_level(&self, board: &Board, level: u32, uptime: Millis, now: Millis) -> Vec<HostName> {
         let rules_it_out = |node: &NodeRecord| match board.get(&node.node) {
-            Some(heard) => heard.report.level < level,
+            Some(received) => received.report.level < level,
             None => now.since(node.since).min(uptime.0) >= FIRST_REPORT_MS,
         };
         if self.feature_level() >= level || self.nodes().values().any(rules_it_out) {

@@ -130,7 +130,7 @@ fn remover(
 /// Whether a node's member of etcd answers, as far as its agent says.
 pub fn etcd_answers(board: &Board, node: &NodeId, now: Millis) -> bool {
     let is_silent = |unit: &Unit| unit.name == STORE && unit.state == STORE_SILENT;
-    board.present(node, now).is_some_and(|heard| !heard.report.units.iter().any(is_silent))
+    board.present(node, now).is_some_and(|received| !received.report.units.iter().any(is_silent))
 }
 
 /// How many members of a cluster's etcd answer.

@@ -11,7 +11,7 @@ pub fn awaited(state: &SiteState, board: &Board, cluster: &Cluster, now: Millis)
     let others = restore.others.iter().filter_map(|n| state.node(n));
     let leaving = |n: &&crate::site::state::NodeRecord| matches!(&n.phase, NodePhase::Detaching { cluster: c, .. } if *c == cluster.name);
     let answers = |n: &&crate::site::state::NodeRecord| {
-        board.get(&n.node).is_some_and(|heard| now.since(heard.at) < SILENT_MS)
+        board.get(&n.node).is_some_and(|received| now.since(received.at) < SILENT_MS)
     };
     others.filter(leaving).find(answers).map(|n| n.host.clone())
 }

@@ -80,17 +80,18 @@ pub fn check(state: &SiteState, board: &Board, name: &Name, now: Millis) -> Resu
     let options = state.options(name).map(|(_, cites)| cites.digest);
     for node in state.members(name).filter(|node| node.phase.serves()) {
         let host = &node.host;
-        let Some(heard) = board.present(&node.node, now) else {
+        let Some(received) = board.present(&node.node, now) else {
             let text = format!("{host} does not answer, and every member takes part in a rotation");
             return refuse("node_silent", text, format!("start it, or if it is lost: qb node revoke {host}"));
         };
-        let mut authorities = heard.report.upkeep.iter().flat_map(|upkeep| &upkeep.authorities);
+        let mut authorities = received.report.upkeep.iter().flat_map(|upkeep| &upkeep.authorities);
         if let Some(ended) = authorities.find(|one| one.ends <= now && !one.file.contains("front-proxy")) {
             let text =
                 format!("the authority {} has expired, and a rotation needs a working API", ended.file);
             return refuse("authority_expired", text, "create a new cluster and move the workloads there");
         }
-        if heard.report.keeping.iter().any(|result| Some(result.cites) == options && !result.is_applied()) {
+        if received.report.keeping.iter().any(|result| Some(result.cites) == options && !result.is_applied())
+        {
             let text = format!("the options of {name} are not applied on all nodes yet");
             return refuse("options_changing", text, format!("qb cluster options {name}"));
         }

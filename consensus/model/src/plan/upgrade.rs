@@ -205,12 +205,12 @@ impl<'a> UpgradeInput<'a> {
         }))
     }
 
-    fn heard(&self, node: &NodeId) -> Option<&'a ReceivedReport> {
+    fn received(&self, node: &NodeId) -> Option<&'a ReceivedReport> {
         self.board.present(node, self.now)
     }
 
     fn hears(&self, node: &NodeId) -> bool {
-        Some(*node) == self.leader || self.heard(node).is_some()
+        Some(*node) == self.leader || self.received(node).is_some()
     }
 
     fn votes(&self, node: &NodeRecord) -> bool {
@@ -223,7 +223,7 @@ impl<'a> UpgradeInput<'a> {
             let order = node.assignment.as_ref().map(|a| a.generation);
             h.report.work.as_ref().is_some_and(|w| Some(w.generation) == order && w.state != StepState::Done)
         };
-        node.present() && self.heard(&node.node).is_some_and(|h| !works(h))
+        node.present() && self.received(&node.node).is_some_and(|h| !works(h))
     }
 
     fn late(&self, since: Millis) -> bool {
@@ -235,10 +235,10 @@ impl<'a> UpgradeInput<'a> {
     fn unproved(&self, upgrade: &AgentUpgrade, node: &NodeId, is: &NodeUpgrade) -> Option<String> {
         let NodeUpgrade::Done { at, index, incarnation, .. } = is else { return None };
         let version = &upgrade.version;
-        let Some(heard) = self.board.get(node).filter(|h| h.at >= *at) else {
+        let Some(received) = self.board.get(node).filter(|h| h.at >= *at) else {
             return Some(format!("has not reported since its upgrade to {version}"));
         };
-        let report = &heard.report;
+        let report = &received.report;
         if report.facts.agent != version.as_str() {
             return Some(format!("runs {} again", plain(&report.facts.agent)));
         }
@@ -247,7 +247,7 @@ impl<'a> UpgradeInput<'a> {
             let orders = self.state.maintenance(self.now);
             let may_reboot =
                 orders.iter().any(|(order, _)| order.task.may_restart() && order.nodes.contains(node));
-            if may_reboot && report.restarts == 0 && heard.at >= at.plus(AGENT_WELL_MS) {
+            if may_reboot && report.restarts == 0 && received.at >= at.plus(AGENT_WELL_MS) {
                 return None;
             }
             return Some(format!("restarted unexpectedly after its upgrade to {version}"));
@@ -255,14 +255,14 @@ impl<'a> UpgradeInput<'a> {
         if report.applied < *index {
             return Some(format!("runs {version} and does not follow the site's log"));
         }
-        let well = heard.at >= at.plus(AGENT_WELL_MS);
+        let well = received.at >= at.plus(AGENT_WELL_MS);
         (!well).then(|| format!("has not run {version} for {} s", AGENT_WELL_MS / 1_000))
     }
 
     /// Why a node that is being upgraded has not finished, as far as its reports tell.
     fn why_away(&self, upgrade: &AgentUpgrade, node: &NodeId) -> String {
         let within = AGENT_BACK_MS / 1_000;
-        match self.heard(node).map(|h| plain(&h.report.facts.agent)) {
+        match self.received(node).map(|h| plain(&h.report.facts.agent)) {
             None => format!("has not come back within {within} s"),
             Some(runs) if runs == upgrade.version.as_str() => {
                 format!("runs {runs} but was not ready within {within} s")
@@ -353,10 +353,10 @@ fn away(input: &UpgradeInput<'_>, upgrade: &AgentUpgrade, nodes: &[NodeId]) -> O
     let node = nodes.first()?;
     let host = input.host(node);
     let text =
-        if input.heard(node).is_none() { text::agent_unreachable(host) } else { text::agent_busy(host) };
+        if input.received(node).is_none() { text::agent_unreachable(host) } else { text::agent_busy(host) };
     let more = u32::try_from(nodes.len() - 1).unwrap_or(u32::MAX);
     let cause = WaitingOn::itself("agent.away", "upgrade", text, since);
-    if upgrade.first.contains(node) && input.heard(node).is_none() {
+    if upgrade.first.contains(node) && input.received(node).is_none() {
         let (role, command) = (Some("owner".to_owned()), Some("qb agent stop".to_owned()));
         return Some(WaitingOn { clears: Clears::Person, role, command, more, ..cause });
     }

@@ -49,7 +49,8 @@ impl Diagnosis<'_> {
         let Self { state, board, cluster, now } = self;
         let unit = *units.iter().min_by_key(|unit| Fault::of(unit))?;
         let host = node.host.as_str();
-        let since = unit.since.or_else(|| board.get(&node.node).map(|heard| heard.at)).unwrap_or_default();
+        let since =
+            unit.since.or_else(|| board.get(&node.node).map(|received| received.at)).unwrap_or_default();
         let waits = WaitingOn::itself(UNHEALTHY, host, text::unhealthy(&unit.name, &unit.state), since);
         if Fault::of(unit) >= Fault::EtcdDown
             && let Some(step) = self.replacement(node, ReplacementState::Working)
@@ -126,8 +127,8 @@ impl Diagnosis<'_> {
 
     /// Whether a node has found the data of its etcd member damaged.
     fn is_damaged(self, node: &NodeRecord) -> bool {
-        let heard = self.board.present(&node.node, self.now);
-        heard.is_some_and(|heard| heard.report.units.iter().any(|unit| unit.name == STORE_DAMAGED))
+        let received = self.board.present(&node.node, self.now);
+        received.is_some_and(|received| received.report.units.iter().any(|unit| unit.name == STORE_DAMAGED))
     }
 
     /// Whether the site would accept `qb cluster replace-etcd` for a node.
@@ -157,7 +158,7 @@ impl Diagnosis<'_> {
             ordered.any(|member| member.node == node.node && Some(&member.address) != node.address.as_ref())
         };
         let is_old = |node: &&NodeRecord| {
-            self.board.get(&node.node).is_some_and(|heard| heard.report.level < ADDRESS_CHANGE_LEVEL)
+            self.board.get(&node.node).is_some_and(|received| received.report.level < ADDRESS_CHANGE_LEVEL)
         };
         members().find(is_old).filter(|_| Fault::of(unit) == Fault::AddressChange || members().any(has_moved))
     }
@@ -192,7 +193,7 @@ impl Diagnosis<'_> {
             let text = text::quorum_away(&waits.text, &down.host, name);
             return check_agent(&waits.code, &waits.subject, text, waits.since, down.host.as_str());
         }
-        let report = |node: &NodeRecord| board.get(&node.node).map(|heard| &heard.report);
+        let report = |node: &NodeRecord| board.get(&node.node).map(|received| &received.report);
         let may_return = |node: &NodeRecord| {
             report(node).into_iter().flat_map(|report| &report.units).filter(|unit| !unit.well).any(|unit| {
                 let fault = Fault::of(unit);

@@ -8,14 +8,14 @@ use crate::reports::board::{Board, SILENT_MS};
 use crate::site::state::NodeRecord;
 
 pub(crate) fn silence(board: &Board, node: &NodeRecord, now: Millis) -> Option<WaitingOn> {
-    let heard = board.get(&node.node)?;
-    let age = now.since(heard.at);
+    let received = board.get(&node.node)?;
+    let age = now.since(received.at);
     let text = match board.gone(&node.node) {
         _ if age >= SILENT_MS => text::silent(span(age)),
         Some(_) => text::unreachable(),
         None => return None,
     };
-    Some(check_agent("node.silent", node.host.as_str(), text, heard.at, node.host.as_str()))
+    Some(check_agent("node.silent", node.host.as_str(), text, received.at, node.host.as_str()))
 }
 
 /// A wait for an operator, who must check the agent on `host`.

@@ -85,11 +85,11 @@ impl<'a> Planned<'a> {
     pub(crate) fn fault(&self, node: &NodeRecord) -> Option<WaitingOn> {
         let Self { state, board, cluster, now, .. } = *self;
         if let Some(silent) = silence(board, node, now) {
-            let heard = board.get(&node.node)?;
-            let is_away = heard.report.maintenance.iter().any(|progress| progress.step.is_away());
+            let received = board.get(&node.node)?;
+            let is_away = received.report.maintenance.iter().any(|progress| progress.step.is_away());
             // The voters' verdict that it is gone can outlast its first reports after the boot.
-            let is_back = now.since(heard.at) < SILENT_MS && reboots(state, &heard.report, now);
-            let is_planned = is_back || (is_away && now.since(heard.at) < REBOOT_MS);
+            let is_back = now.since(received.at) < SILENT_MS && reboots(state, &received.report, now);
+            let is_planned = is_back || (is_away && now.since(received.at) < REBOOT_MS);
             return (!is_planned).then_some(silent);
         }
         let mut units = unhealthy_units(state, board, cluster, &node.node, now);

@@ -22,9 +22,9 @@ fn reading<'a>(
     node: &NodeId,
     now: Millis,
 ) -> Option<&'a KubernetesHealth> {
-    let heard = board.get(node)?;
-    let upkeep = heard.report.upkeep.as_ref().filter(|upkeep| upkeep.cluster == cluster.name)?;
-    upkeep.kubernetes.as_ref().filter(|health| now.since(heard.at) < SILENT_MS && health.is_fresh(now))
+    let received = board.get(node)?;
+    let upkeep = received.report.upkeep.as_ref().filter(|upkeep| upkeep.cluster == cluster.name)?;
+    upkeep.kubernetes.as_ref().filter(|health| now.since(received.at) < SILENT_MS && health.is_fresh(now))
 }
 
 /// The latest reading of a cluster's API; none if all are old.
@@ -75,7 +75,7 @@ pub fn kubernetes(
     let newest = newest(state, board, cluster, now)?;
     let silent = |about: Subject<'_>| {
         let node = members.iter().find(|n| Subject::Node(n.host.as_str()) == about);
-        node.is_some_and(|n| board.get(&n.node).is_none_or(|heard| now.since(heard.at) >= SILENT_MS))
+        node.is_some_and(|n| board.get(&n.node).is_none_or(|received| now.since(received.at) >= SILENT_MS))
     };
     let mut health = newest.clone();
     // Each reader knows only which nodes it does not reach itself.
@@ -95,7 +95,8 @@ pub fn kubernetes(
     let is_reported = |name: &str| {
         let about = Subject::Node(name);
         let node = members.iter().find(|node| node.host.as_str() == name);
-        let units = node.and_then(|node| board.get(&node.node)).map(|heard| heard.report.units.as_slice());
+        let units =
+            node.and_then(|node| board.get(&node.node)).map(|received| received.report.units.as_slice());
         let says_itself = units.unwrap_or_default().iter().any(|unit| unit.name == POD_NETWORK && !unit.well);
         silent(about) || says_itself || newest.troubles.iter().any(|trouble| trouble.subject() == about)
     };
@@ -152,7 +153,7 @@ pub fn unhealthy_units<'a>(
         let health = newest(state, board, cluster, now);
         health.is_some_and(|health| health.troubles.iter().any(|trouble| trouble.about == DNS))
     };
-    let units = board.get(node).map(|heard| heard.report.units.as_slice()).unwrap_or_default();
+    let units = board.get(node).map(|received| received.report.units.as_slice()).unwrap_or_default();
     let unwell = units.iter().filter(|unit| unit.cluster == cluster.name && !unit.well);
     let causes = unwell.filter(|unit| {
         let is_dns = unit.name == POD_NETWORK && unit.state == POD_NETWORK_WITHOUT_DNS;

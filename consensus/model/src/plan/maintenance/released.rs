@@ -23,7 +23,8 @@ pub(super) fn begun<'a>(turns: &Turns<'a>, round: Digest) -> Vec<(&'a NodeRecord
     let cordons = turns.state.maintenance(turns.now).into_iter().filter(|(one, _)| !one.task.disrupts());
     let cordons: Vec<Digest> = cordons.map(|(one, cites)| one.round(&cites.digest, turns.now)).collect();
     for one in turns.state.nodes().values() {
-        let reported = turns.board.get(&one.node).into_iter().flat_map(|heard| &heard.report.maintenance);
+        let reported =
+            turns.board.get(&one.node).into_iter().flat_map(|received| &received.report.maintenance);
         let open = reported.filter(|progress| !progress.step.is_final()).map(|progress| progress.cites);
         let open = Vec::from_iter(open.filter(|cites| !cordons.contains(cites)));
         if !open.is_empty() {
@@ -56,7 +57,7 @@ pub(super) fn check_majorities(turns: &Turns<'_>, node: &NodeRecord) -> Result<(
     }
     let cluster = node.phase.cluster().and_then(|name| state.cluster(name));
     // A restart may be what a rotation that has failed on this node needs.
-    let said = board.get(&node.node).and_then(|heard| heard.report.rotation.as_ref());
+    let said = board.get(&node.node).and_then(|received| received.report.rotation.as_ref());
     let is_stuck = said.is_some_and(crate::reports::board::ApplyResult::has_failed)
         || cluster.and_then(Cluster::rotating).is_some_and(|rotation| state.held(&rotation.cites));
     if let Some(cluster) = cluster.filter(|cluster| cluster.rotation_restarts(now) && !is_stuck) {

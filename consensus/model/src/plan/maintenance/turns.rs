@@ -43,7 +43,7 @@ pub fn waves<'a>(state: &'a SiteState, order: &Maintenance) -> Vec<Vec<&'a NodeR
 }
 
 pub(crate) fn consent(board: &Board, now: Millis) -> Option<Millis> {
-    let all = board.iter().filter_map(|heard| heard.report.consent);
+    let all = board.iter().filter_map(|received| received.report.consent);
     // A time that lies ahead would count for too long. Clocks of a site differ a little.
     all.filter(|at| *at <= now.plus(60_000) && now.since(*at) < CONSENT_MS).max()
 }
@@ -106,7 +106,7 @@ impl Turns<'_> {
     /// Whether a node's agent started after the order with this intent was accepted. Such a machine is not switched off:
     /// it may be one that was down then, and that somebody has switched on with all others.
     pub fn started_after(&self, node: &NodeId, intent: &Digest) -> bool {
-        self.board.get(node).is_some_and(|heard| heard.report.started > self.ordered_at(intent))
+        self.board.get(node).is_some_and(|received| received.report.started > self.ordered_at(intent))
     }
 
     /// When machines were ordered to switch off. Log time can be behind, so the signer's clock counts if it is later.

@@ -121,16 +121,16 @@ pub(super) fn collect<'a>(health: &Health<'a>) -> Vec<Claim<'a>> {
 
 /// Whether a holder should have been back by now.
 fn is_overdue(health: &Health<'_>, claim: &Claim<'_>) -> bool {
-    let (heard, now) = (health.board.get(&claim.node), health.now);
+    let (received, now) = (health.board.get(&claim.node), health.now);
     if health.is_silent(&claim.node) {
         return claim.request.operation != Operation::Detach
-            && now.since(heard.map_or(claim.since, |heard| heard.at)) >= REBOOT_MS;
+            && now.since(received.map_or(claim.since, |received| received.at)) >= REBOOT_MS;
     }
     if claim.status == Status::Running && claim.request.operation == Operation::Upgrade {
         return health.is_broken(&claim.node) && now.since(claim.since) >= 2 * REBOOT_MS;
     }
     // The node has `REBOOT_MS` to become ready, and less for the replacements of its pods.
-    heard.into_iter().flat_map(|heard| &heard.report.maintenance).any(|progress| {
+    received.into_iter().flat_map(|received| &received.report.maintenance).any(|progress| {
         Some(progress.cites) == claim.request.order
             && progress.step == MaintenanceStep::Returning
             && now.since(progress.since) >= 2 * REBOOT_MS
@@ -156,7 +156,7 @@ fn of_permit<'a>(health: &Health<'a>, node: &'a NodeRecord, permit: &Permit) -> 
         let order = orders.find(|(order, cites)| Some(order.round(&cites.digest, *now)) == request.order);
         claim.batch = order.map_or(1, |(order, _)| order.batch.into());
         let has_failed = |other: &&NodeId| {
-            let mut reported = board.get(other).into_iter().flat_map(|heard| &heard.report.maintenance);
+            let mut reported = board.get(other).into_iter().flat_map(|received| &received.report.maintenance);
             reported.any(|it| Some(it.cites) == request.order && it.step == MaintenanceStep::Failed)
         };
         // A machine that has begun finishes in any case.
@@ -177,7 +177,7 @@ fn of_permit<'a>(health: &Health<'a>, node: &'a NodeRecord, permit: &Permit) -> 
 
 /// The status of a stage that the leader has ordered.
 fn of_stage(health: &Health<'_>, node: &NodeRecord, cites: &Citation) -> Status {
-    let work = health.board.get(&node.node).and_then(|heard| heard.report.work.as_ref());
+    let work = health.board.get(&node.node).and_then(|received| received.report.work.as_ref());
     let work = work.filter(|work| work.generation == node.assignments);
     // A node does not begin an order that is on hold, which lasts until an owner acts.
     let is_held = health.state.held(cites) && work.is_none_or(|work| work.state == StepState::Done);
@@ -313,7 +313,7 @@ fn add_agent_upgrade<'a>(health: &Health<'a>, all: &mut Vec<Claim<'a>>) {
 fn add_reported<'a>(health: &Health<'a>, all: &mut Vec<Claim<'a>>) {
     let Health { state, board, now, .. } = *health;
     let counts = |step: MaintenanceStep| if state.uses_permits() { step.is_away() } else { !step.is_final() };
-    for report in board.iter().map(|heard| &heard.report) {
+    for report in board.iter().map(|received| &received.report) {
         for progress in report.maintenance.iter().filter(|progress| counts(progress.step)) {
             let mut orders = state.maintenance(now).into_iter();
             let order = orders.find(|(order, cites)| order.round(&cites.digest, now) == progress.cites);

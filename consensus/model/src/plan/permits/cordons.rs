@@ -17,7 +17,7 @@ pub(super) fn is_cordoned(
     now: Millis,
 ) -> bool {
     let is_newer = |at: Millis| at.plus(SLACK_MS) > reading.read;
-    let reported = board.get(&node.node).into_iter().flat_map(|heard| &heard.report.maintenance);
+    let reported = board.get(&node.node).into_iter().flat_map(|received| &received.report.maintenance);
     let last = reported.filter(|it| !it.step.is_final() || is_newer(it.since)).max_by_key(|it| it.since);
     let done = last.filter(|it| it.step == MaintenanceStep::Done).and_then(|progress| {
         let mut orders = state.maintenance(now).into_iter();

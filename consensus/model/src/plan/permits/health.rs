@@ -71,7 +71,7 @@ impl<'a> Health<'a> {
     }
 
     fn units(&self, node: &NodeId) -> impl Iterator<Item = &Unit> {
-        self.board.get(node).into_iter().flat_map(|heard| &heard.report.units)
+        self.board.get(node).into_iter().flat_map(|received| &received.report.units)
     }
 
     pub(super) fn is_down(&self, node: &NodeId, component: Component) -> bool {

@@ -210,7 +210,7 @@ fn has_kubernetes(state: &SiteState) -> bool {
 /// Whether all agents and executors have reported that they know permits, and none may roll back.
 pub fn can_enable(state: &SiteState, board: &Board) -> bool {
     let has_old_executor =
-        |id| board.get(id).is_some_and(|heard| released::is_old_release(&heard.report.executor));
+        |id| board.get(id).is_some_and(|received| released::is_old_release(&received.report.executor));
     !state.agent_upgrade().is_some_and(|upgrade| upgrade.rolling())
         && state.below_level(board, crate::site::permit::LEVEL).is_empty()
         && !state.nodes().keys().any(has_old_executor)

@@ -8,7 +8,7 @@ use crate::site::state::{Cluster, NodeRecord, SiteState};
 /// A member that has begun maintenance. It may restart at any moment, so no step of a rotation begins meanwhile.
 pub fn in_maintenance<'a>(state: &'a SiteState, board: &Board, cluster: &Name) -> Option<&'a NodeRecord> {
     state.members(cluster).filter(|member| !state.uses_permits() && member.phase.serves()).find(|member| {
-        let mut begun = board.get(&member.node).into_iter().flat_map(|heard| &heard.report.maintenance);
+        let mut begun = board.get(&member.node).into_iter().flat_map(|received| &received.report.maintenance);
         begun.any(|progress| !progress.step.is_final() && progress.step != MaintenanceStep::Off)
     })
 }

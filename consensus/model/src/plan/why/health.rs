@@ -23,7 +23,8 @@ pub(super) fn of(state: &SiteState, board: &Board, cluster: &Cluster, now: Milli
     let faults = state.members(&cluster.name).filter_map(|node| Some((node, planned.fault(node)?)));
     // Causes come before their effects: a lost address, silent machines, then the control plane, then workers.
     let first = faults.min_by_key(|(node, fault)| {
-        let mut units = board.present(&node.node, now).into_iter().flat_map(|heard| &heard.report.units);
+        let mut units =
+            board.present(&node.node, now).into_iter().flat_map(|received| &received.report.units);
         let has_address =
             units.all(|unit| unit.well || ![HOST_ADDRESS, ADDRESS_CHANGE].contains(&unit.name.as_str()));
         (
@@ -56,10 +57,10 @@ fn of_kubernetes(state: &SiteState, board: &Board, cluster: &Cluster, now: Milli
         // Nodes of release 0.1.0 never read it, and rehearsals have none.
         let mut reports = state.members(&cluster.name).filter_map(|node| board.present(&node.node, now));
         let is_read = capabilities(cluster.driver.as_str()).kubernetes
-            && reports.any(|heard| {
-                let controls = state.node(&heard.report.node).and_then(|node| node.phase.role())
+            && reports.any(|received| {
+                let controls = state.node(&received.report.node).and_then(|node| node.phase.role())
                     == Some(NodeRole::ControlPlane);
-                controls && heard.report.level >= 2
+                controls && received.report.level >= 2
             });
         return is_read
             .then(|| WaitingOn::itself(STARTING, name, text::no_health_check(), cluster.changed()));

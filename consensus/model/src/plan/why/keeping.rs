@@ -17,7 +17,7 @@ pub fn results<'a>(
         None => cluster.marks.values().any(|m| m.cites.digest == kept.cites),
     };
     let reports = state.members(&cluster.name).filter_map(|n| board.get(&n.node));
-    reports.flat_map(|heard| &heard.report.keeping).filter(wanted)
+    reports.flat_map(|received| &received.report.keeping).filter(wanted)
 }
 
 /// The first one that failed.

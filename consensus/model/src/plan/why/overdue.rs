@@ -53,12 +53,12 @@ pub(in crate::plan) fn limit(waits: WaitingOn, now: Millis, command: &str) -> Wa
 
 /// Whether a node works on something. That may take any time, since executors fail a step that stops advancing.
 fn is_at_work(state: &SiteState, board: &Board, node: &NodeRecord, now: Millis) -> bool {
-    let Some(heard) = board.get(&node.node).filter(|heard| now.since(heard.at) < LIMIT_MS) else {
+    let Some(received) = board.get(&node.node).filter(|received| now.since(received.at) < LIMIT_MS) else {
         return false;
     };
     let mut permits = Operation::ALL.iter().filter_map(|operation| state.permit(&node.node, *operation));
     now.since(node.assigned_at) < LIMIT_MS
-        || heard.report.work.as_ref().is_some_and(|work| work.error.is_none())
-        || heard.report.removals.iter().any(|removal| !removal.has_failed())
+        || received.report.work.as_ref().is_some_and(|work| work.error.is_none())
+        || received.report.removals.iter().any(|removal| !removal.has_failed())
         || permits.any(|permit| permit.is_granted)
 }

@@ -54,7 +54,7 @@ fn of_member(
             if let Some(waits) = for_permit(state, board, node, Operation::Rotation, now) {
                 return Some(waits);
             }
-            let said = board.get(&node.node).and_then(|heard| heard.report.rotation.as_ref());
+            let said = board.get(&node.node).and_then(|received| received.report.rotation.as_ref());
             match said.filter(|said| said.cites == rotation.cites.digest) {
                 Some(said) if said.has_failed() => {
                     let (text, remedy) =

@@ -21,7 +21,7 @@ pub(super) fn at_work(board: &Board, node: &NodeRecord) -> WaitingOn {
 
 /// Why a member does not have the images of the new version yet.
 fn images(board: &Board, (node, host): (&NodeId, &str), name: &str, upgrade: &ClusterUpgrade) -> WaitingOn {
-    let ahead = board.get(node).and_then(|heard| heard.report.ahead.as_ref());
+    let ahead = board.get(node).and_then(|received| received.report.ahead.as_ref());
     let (since, version) = (upgrade.checked.unwrap_or(upgrade.since), &upgrade.version);
     match ahead.and_then(ImagesAhead::unfinished) {
         None => WaitingOn::itself("upgrade.images", name, text::images(host, version), since),
