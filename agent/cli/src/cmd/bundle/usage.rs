@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use qb_client::fleet::select::is_selected;
 use qb_model::fields::ObjectId;
-use qb_model::fleet::log::OrderState;
+use qb_model::fleet::log::{FleetLog, OrderState};
 use qb_model::fleet::report::{OrderProgress, ReportedCluster};
 use qb_model::fleet::step::Step;
 use qb_model::fleet::summary::SiteInput;
@@ -55,11 +55,23 @@ impl Usage {
             sites.iter().any(|site| log.people().role_at(&author, &labels(log, site)).is_none());
         let reports = sites.iter().filter_map(|site| member_report(log, site));
         reports.flat_map(|report| &report.clusters).for_each(|cluster| usage.add_cluster(cluster, stored));
+        Box::pin(usage.add_orders(fleet, log, &sites, KEPT_VERSIONS)).await?;
+        Ok(usage)
+    }
+
+    /// Adds the orders of a log. Of each add-on, a site awaits only the `kept` newest versions.
+    async fn add_orders(
+        &mut self,
+        fleet: &FleetSession<'_>,
+        log: &FleetLog,
+        sites: &[SiteInput],
+        kept: usize,
+    ) -> Result<(), CliError> {
         for (&seq, &state) in log.orders().iter().rev() {
             let Some((entry, order)) = log.get(seq).and_then(|entry| Some((entry, entry.order()?))) else {
                 continue;
             };
-            usage.ordered.extend(order.steps.iter().filter_map(Step::bundle));
+            self.ordered.extend(order.steps.iter().filter_map(Step::bundle));
             let is_unfinished = |site: &&SiteInput| {
                 let report = member_report(log, site);
                 // `qb fleet order retry` names the same bundle.
@@ -71,15 +83,15 @@ impl Usage {
             let is_live = state != OrderState::Withdrawn && order.expires_ms > now();
             let open = Vec::from_iter(sites.iter().filter(|site| is_live && is_unfinished(site)));
             let parts = if open.is_empty() { None } else { fleet.visible_parts(entry).await? };
-            usage.is_incomplete |= !open.is_empty() && order.parts.is_some() && parts.is_none();
+            self.is_incomplete |= !open.is_empty() && order.parts.is_some() && parts.is_none();
             for site in open {
                 let part = parts.as_ref().and_then(|parts| parts.get(&site.id));
                 if parts.is_none() || part.is_some() {
-                    usage.add_order(site.id, seq, state, order.steps_with(part.as_ref()));
+                    self.add_order(site.id, seq, state, order.steps_with(part.as_ref()), kept);
                 }
             }
         }
-        Ok(usage)
+        Ok(())
     }
 
     fn add_cluster(&mut self, cluster: &ReportedCluster, stored: &[FleetBundle]) {
@@ -96,6 +108,7 @@ impl Usage {
         seq: u64,
         state: OrderState,
         steps: impl Iterator<Item = &'a Step>,
+        kept: usize,
     ) {
         let mut changed = BTreeSet::new();
         for step in steps {
@@ -104,7 +117,7 @@ impl Usage {
             let later = key.as_ref().and_then(|key| self.versions.get(key)).copied().unwrap_or(0);
             if let Some(bundle) = step.bundle() {
                 self.ordered.insert(bundle);
-                if later < KEPT_VERSIONS {
+                if later < kept {
                     self.awaited.entry(bundle).or_insert(seq);
                 }
             }
@@ -146,30 +159,9 @@ pub(super) async fn awaited(
     fleet: &FleetSession<'_>,
     sites: &[SiteInput],
 ) -> Result<BTreeMap<Digest, u64>, CliError> {
-    let (log, mut awaited, mut changed) = (&fleet.log, BTreeMap::new(), BTreeSet::new());
-    for (&seq, &state) in log.orders().iter().rev() {
-        let Some((entry, order)) = log.get(seq).and_then(|entry| Some((entry, entry.order()?))) else {
-            continue;
-        };
-        let is_live = state != OrderState::Withdrawn && order.expires_ms > now();
-        let is_waiting = |site: &&SiteInput| {
-            is_open(member_report(log, site), seq)
-                && is_selected(log, site, &order.selector, &entry.entry().by)
-        };
-        let open = Vec::from_iter(sites.iter().filter(|site| is_live && is_waiting(site)));
-        let parts = if open.is_empty() { None } else { fleet.visible_parts(entry).await? };
-        for site in open {
-            let part = parts.as_ref().and_then(|parts| parts.get(&site.id));
-            for step in order.steps_with(part.as_ref()) {
-                if let Some(bundle) = step.bundle()
-                    && ObjectId::of(&step.sample()).is_none_or(|addon| changed.insert((site.id, addon)))
-                {
-                    awaited.entry(bundle).or_insert(seq);
-                }
-            }
-        }
-    }
-    Ok(awaited)
+    let mut usage = Usage::default();
+    usage.add_orders(fleet, &fleet.log, sites, 1).await?;
+    Ok(usage.awaited)
 }
 
 #[cfg(test)]
@@ -198,10 +190,10 @@ mod tests {
         let ([dark, other], mut usage) = ([1, 2].map(|n| SiteId(Digest([n; 32]))), Usage::default());
         for version in (2..=13).rev() {
             let state = if version == 13 { OrderState::Paused } else { OrderState::Active };
-            usage.add_order(dark, version.into(), state, [set("till", version)].iter());
+            usage.add_order(dark, version.into(), state, [set("till", version)].iter(), KEPT_VERSIONS);
         }
-        usage.add_order(other, 3, OrderState::Active, [set("till", 3)].iter());
-        usage.add_order(dark, 1, OrderState::Active, [set("stock", 1)].iter());
+        usage.add_order(other, 3, OrderState::Active, [set("till", 3)].iter(), KEPT_VERSIONS);
+        usage.add_order(dark, 1, OrderState::Active, [set("stock", 1)].iter(), KEPT_VERSIONS);
         assert_eq!(obsolete(&usage, NOW), [2, 4], "14 may wait for its order");
         assert_eq!(obsolete(&usage, Millis(0)), [2, 4, 14]);
         usage.running.insert(Digest([2; 32]), 2);
