@@ -210,7 +210,7 @@ impl FleetConfig {
     /// A file cannot be renamed or deleted.
     pub fn forget(&self, paths: &Paths) -> Result<Option<PathBuf>, Error> {
         let folder = self.folder(paths);
-        let (log, sites) = (folder.join(LOG), folder.join("sites"));
+        let log = folder.join(LOG);
         let mut candidates = (1..=u32::MAX).map(|number| folder.join(format!("forgotten-{number}.jsonl")));
         let copy = candidates.find(|path| !path.exists()).filter(|_| log.exists());
         if let Some(copy) = &copy {
@@ -226,8 +226,8 @@ impl FleetConfig {
         }
         files::remove(&folder.join(CHECKPOINTS))?;
         files::remove(&folder.join(VERIFIED))?;
-        if sites.exists() {
-            std::fs::remove_dir_all(&sites).map_err(|e| Error::file("delete", &sites, &e))?;
+        for cache in [folder.join("sites"), self.downloads(paths)].iter().filter(|cache| cache.exists()) {
+            std::fs::remove_dir_all(cache).map_err(|e| Error::file("delete", cache, &e))?;
         }
         if fleets::current(paths).as_ref() == Some(&self.name) {
             files::remove(&paths.fleets().join(CURRENT))?;

@@ -8,6 +8,7 @@
 //! | `NAME/log.sha256` | the hash of that file as `qb` wrote it; while it fits, the signatures are not verified again |
 //! | `NAME/archive.jsonl` | the other entries that this computer has seen, in any sequence |
 //! | `NAME/checkpoints.json` | on whose checkpoint the copy rests, and when this computer last signed one |
+//! | `NAME/downloads/` | bundles that a repair or a move has not yet given to the relay |
 //! | `NAME/forgotten-N.jsonl` | the log as it was at each `qb fleet forget` |
 //! | `NAME/parts/` | the parts of orders that were signed here, for a relay that has lost them |
 //! | `NAME/sites/` | what lists over many sites have verified about each |
@@ -93,6 +94,11 @@ impl FleetConfig {
     /// The folder with its files.
     pub fn folder(&self, paths: &Paths) -> PathBuf {
         paths.fleets().join(self.name.as_str())
+    }
+
+    /// The folder with bundles on their way to the relay.
+    pub fn downloads(&self, paths: &Paths) -> PathBuf {
+        self.folder(paths).join("downloads")
     }
 
     /// The folder with the files that a new site's machines get. It has the site's id in its name, so that a later site of

@@ -137,7 +137,9 @@ fn bundles_of_the_fleet_come_back_from_a_site_and_follow_a_move() {
         fleet.shell(&format!(
             r#"{new}; qb fleet bundle push own.qbb; qb fleet bundle list -o name >all
             fails 0 'Copied 3 bundles' qb fleet move $NEW --relay-key="$NEW_KEY" -y
-            qb fleet bundle list -o name | cmp - all; test $(qb fleet bundle list | grep -c ' complete ') = 3"#
+            qb fleet bundle list -o name | cmp - all; test $(qb fleet bundle list | grep -c ' complete ') = 3
+            head -c 1000 k8s.qbb >fleets/acme/downloads/{k8s}.qbb
+            qb fleet forget acme -y; test ! -e fleets/acme/downloads"#
         ))
     });
 }

@@ -47,7 +47,7 @@ pub(super) async fn keeping_alive<T>(client: &Client, work: impl Future<Output =
 }
 
 fn folder(fleet: &FleetSession<'_>) -> PathBuf {
-    fleet.config.folder(&fleet.ctx.paths).join("downloads")
+    fleet.config.downloads(&fleet.ctx.paths)
 }
 
 fn file_of(fleet: &FleetSession<'_>, digest: &Digest) -> PathBuf {
