@@ -17,11 +17,22 @@ use crate::error::CliError;
 use crate::fleet::FleetSession;
 use crate::text::{now, plural};
 
-/// How many versions of an add-on are kept for a site that has yet to run them. It needs an earlier one only if the later
-/// ones are withdrawn or rejected.
-const KEPT_VERSIONS: usize = 8;
+/// Which orders count when bundles are kept. A site needs an earlier version only if the later ones are withdrawn or
+/// rejected, and `qb fleet order retry` names the bundle of a failed order.
+const TO_KEEP: Scope = Scope { versions: 8, with_failed: true };
+/// Which orders count when a relay has lost its bundles: those that a site would apply now.
+const TO_RESTORE: Scope = Scope { versions: 1, with_failed: false };
 /// For how long a new bundle is kept although no order names it, in milliseconds. An order can wait 7 days for approval.
 const UNORDERED_MS: u64 = 8 * DAY_MS;
+
+/// For which orders a site counts as awaiting their bundles.
+#[derive(Debug, Clone, Copy)]
+struct Scope {
+    /// An order does not count once the site has this many later, active ones for the same add-on.
+    versions: usize,
+    /// Whether an order that failed at the site counts.
+    with_failed: bool,
+}
 
 /// What is known of the use of bundles.
 #[derive(Debug, Default)]
@@ -55,17 +66,17 @@ impl Usage {
             sites.iter().any(|site| log.people().role_at(&author, &labels(log, site)).is_none());
         let reports = sites.iter().filter_map(|site| member_report(log, site));
         reports.flat_map(|report| &report.clusters).for_each(|cluster| usage.add_cluster(cluster, stored));
-        Box::pin(usage.add_orders(fleet, log, &sites, KEPT_VERSIONS)).await?;
+        Box::pin(usage.add_orders(fleet, log, &sites, TO_KEEP)).await?;
         Ok(usage)
     }
 
-    /// Adds the orders of a log. Of each add-on, a site awaits only the `kept` newest versions.
+    /// Adds the orders of a log.
     async fn add_orders(
         &mut self,
         fleet: &FleetSession<'_>,
         log: &FleetLog,
         sites: &[SiteInput],
-        kept: usize,
+        scope: Scope,
     ) -> Result<(), CliError> {
         for (&seq, &state) in log.orders().iter().rev() {
             let Some((entry, order)) = log.get(seq).and_then(|entry| Some((entry, entry.order()?))) else {
@@ -74,10 +85,9 @@ impl Usage {
             self.ordered.extend(order.steps.iter().filter_map(Step::bundle));
             let is_unfinished = |site: &&SiteInput| {
                 let report = member_report(log, site);
-                // `qb fleet order retry` names the same bundle.
                 let has_failed =
                     report.and_then(|it| it.order(seq)).is_some_and(|it| it.state == OrderProgress::Failed);
-                (has_failed || is_open(report, seq))
+                ((scope.with_failed && has_failed) || is_open(report, seq))
                     && is_selected(log, site, &order.selector, &entry.entry().by)
             };
             let is_live = state != OrderState::Withdrawn && order.expires_ms > now();
@@ -87,7 +97,7 @@ impl Usage {
             for site in open {
                 let part = parts.as_ref().and_then(|parts| parts.get(&site.id));
                 if parts.is_none() || part.is_some() {
-                    self.add_order(site.id, seq, state, order.steps_with(part.as_ref()), kept);
+                    self.add_order(site.id, seq, state, order.steps_with(part.as_ref()), scope);
                 }
             }
         }
@@ -108,7 +118,7 @@ impl Usage {
         seq: u64,
         state: OrderState,
         steps: impl Iterator<Item = &'a Step>,
-        kept: usize,
+        scope: Scope,
     ) {
         let mut changed = BTreeSet::new();
         for step in steps {
@@ -117,7 +127,7 @@ impl Usage {
             let later = key.as_ref().and_then(|key| self.versions.get(key)).copied().unwrap_or(0);
             if let Some(bundle) = step.bundle() {
                 self.ordered.insert(bundle);
-                if later < kept {
+                if later < scope.versions {
                     self.awaited.entry(bundle).or_insert(seq);
                 }
             }
@@ -150,8 +160,8 @@ impl Usage {
     }
 }
 
-/// The bundles that a site may still download, each with its order. Of an add-on, only the newest version counts. Unlike
-/// [`Usage::read`], it does without the archive, which a rebuilt relay may lack.
+/// The bundles that a site may still download, each with its order. Unlike [`Usage::read`], it does without the
+/// archive, which a rebuilt relay may lack.
 ///
 /// # Errors
 /// The relay cannot be reached, or sends other parts than an order names.
@@ -160,7 +170,7 @@ pub(super) async fn awaited(
     sites: &[SiteInput],
 ) -> Result<BTreeMap<Digest, u64>, CliError> {
     let mut usage = Usage::default();
-    usage.add_orders(fleet, &fleet.log, sites, 1).await?;
+    usage.add_orders(fleet, &fleet.log, sites, TO_RESTORE).await?;
     Ok(usage.awaited)
 }
 
@@ -190,10 +200,10 @@ mod tests {
         let ([dark, other], mut usage) = ([1, 2].map(|n| SiteId(Digest([n; 32]))), Usage::default());
         for version in (2..=13).rev() {
             let state = if version == 13 { OrderState::Paused } else { OrderState::Active };
-            usage.add_order(dark, version.into(), state, [set("till", version)].iter(), KEPT_VERSIONS);
+            usage.add_order(dark, version.into(), state, [set("till", version)].iter(), TO_KEEP);
         }
-        usage.add_order(other, 3, OrderState::Active, [set("till", 3)].iter(), KEPT_VERSIONS);
-        usage.add_order(dark, 1, OrderState::Active, [set("stock", 1)].iter(), KEPT_VERSIONS);
+        usage.add_order(other, 3, OrderState::Active, [set("till", 3)].iter(), TO_KEEP);
+        usage.add_order(dark, 1, OrderState::Active, [set("stock", 1)].iter(), TO_KEEP);
         assert_eq!(obsolete(&usage, NOW), [2, 4], "14 may wait for its order");
         assert_eq!(obsolete(&usage, Millis(0)), [2, 4, 14]);
         usage.running.insert(Digest([2; 32]), 2);
