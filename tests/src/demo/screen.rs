@@ -69,12 +69,11 @@ pub(super) fn next(site: &mut Site, relay: &Relay, dir: &str) -> Result<()> {
     Ok(())
 }
 
-/// How the web portal is come by.
+/// The two ways into the web portal. The one that needs no new key comes first.
 fn portal(number: u8, relay: &Relay) {
-    let open = format!("  {number}  open     {}/", relay.url());
-    line(&open, "the portal: shows how to add a key of this browser");
-    let own = format!("  {}  or type  qb portal", number + 1);
-    line(&own, "the same pages, signed with your key of qb");
+    line(&format!("  {number}  type     qb portal"), "opens the portal, logged in with the demo's key");
+    let open = format!("  {}  or open  {}/", number + 1, relay.url());
+    line(&open, "the relay's portal: make a key under \"Other ways to log in\"");
 }
 
 /// A command that is about to run.
