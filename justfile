@@ -462,7 +462,8 @@ test-remedies:
 # The suites whose timers are scaled, with the timers that users have
 [group('test real Kubernetes, as root')]
 test-real-time:
-    QB_TIME_SCALE=1 just test-machines test-health test-remedies test-days test-harm test-hosts
+    QB_TIME_SCALE=1 just test-machines test-health test-remedies test-days test-harm
+    QB_TIME_SCALE=1 just test-hosts
 
 # Grants, options, maintenance under load, power, healing and exports, on real clusters. QB_HOSTS=3 is shorter
 [group('test real Kubernetes, as root')]
