@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use qb_client::local::keyfile::Kind;
+use qb_client::proof::compaction;
 use qb_model::action::Action;
 use qb_model::assignment::NodeResult;
 use qb_model::grant::{Access, AccessRecord};
@@ -95,14 +96,19 @@ impl Lyon {
 
     fn maintain(&mut self, day: Day) -> Result<()> {
         let Self { site, staff, provider, publisher } = self;
+        let before = site.state.trust().length();
         site.change_people(staff.changes(day)?)?;
         let owner = staff.owner();
         provider.replace_people(site, owner, day)?;
         site.maintain(day, owner, |site, place| {
             if place < FETCHERS { provider.set(site, owner, FETCHERS) } else { Ok(()) }
         })?;
-        // Nothing asks for it at this size, so figures should not profit from a recent one.
-        if day.number == site.calendar.days / 2 && (site.calendar.is_short() || day.number > 365) {
+        // The owner follows the advice of `qb`. A short history has one compaction in the middle instead.
+        let is_due = match site.calendar.is_short() {
+            true => day.number == site.calendar.days / 2,
+            false => site.state.trust().length() > before && compaction::is_due(site.state.trust()),
+        };
+        if is_due {
             site.order(owner, Action::TrustCompact { summary: site.state.trust().summary_digest() })?;
         }
         if day.is_due(site.calendar.every(365, 200)) {

@@ -2,6 +2,7 @@
 
 pub mod attestation;
 pub mod audit;
+pub mod compaction;
 pub mod history;
 pub mod receipt;
 pub mod snapshot;

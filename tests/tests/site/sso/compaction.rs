@@ -41,14 +41,23 @@ impl Company<'_> {
         owner.ok(&["cluster", "create", "shop", "-y"])?;
         ana.ok(&["cluster", "attach", "shop", "node-2", "-y"])?;
         cluster_is(&mut self.linked.site, "shop", "ready")?;
-        for guest in ["bob", "eve", "jon"] {
+        let is_advised = |guest: &str| -> Result<bool> {
             let key = Signatory::fresh(guest)?.public_key().to_string();
             owner.ok(&["admin", "add", guest, "--role", "viewer", "--public-key", &key, "-y"])?;
-            owner.ok(&["admin", "remove", guest, "--confirm", guest, "-y"])?;
+            let removed = owner.run(&["admin", "remove", guest, "--confirm", guest, "-y"])?.ended(0)?;
+            Ok(removed.stderr.contains("qb admin compact"))
+        };
+        for guest in ["bob", "eve", "jon"] {
+            ensure!(!is_advised(guest)?);
         }
         owner.ok(&["admin", "compact", "-y"])?;
         let again = owner.run(&["admin", "compact", "-y"])?;
         ensure!(again.code != 0 && again.stderr.contains("too few changes"), "{again:?}");
+        // Only the removals since then count.
+        for number in 1..=16 {
+            ensure!(is_advised(&format!("guest-{number}"))? == (number == 16), "after {number} removals");
+        }
+        owner.ok(&["admin", "compact", "-y"])?;
 
         self.provider.rotate()?;
         for address in [relay.clone(), self.linked.site.agents[0].url()] {
@@ -66,7 +75,7 @@ impl Company<'_> {
         self.linked.relay.restart_with_settings("")?;
         eventually(SOON, "the relay has stored the shorter log", || {
             let count = dropped(&self.linked.relay.log_in(&self.linked.site.founder()?)?)?;
-            ensure!(count == 6, "{count} changes are dropped");
+            ensure!(count == 39, "{count} changes are dropped");
             Ok(())
         })
     }

@@ -1,11 +1,13 @@
 //! `qb admin compact`: has the site drop the changes of its trust log that nothing rests on.
 
-use qb_model::action::Action;
+use qb_client::proof::compaction;
+use qb_model::action::{Action, COMPACT_LEVEL, Role};
 use qb_model::limits::{TRUST_BYTES, TRUST_ENTRIES};
 
 use crate::change::Change;
 use crate::context::session::Session;
 use crate::error::CliError;
+use crate::text::now;
 
 /// For a log that is full of what no compaction drops, such as changes of owners and publishers.
 const WAY_OUT: &str =
@@ -25,5 +27,15 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<(), CliError> {
             Err(error.remedy(remedy))
         }
         Err(error) => Err(error),
+    }
+}
+
+/// After a removal, advises an owner to compact the log if that is due. Below its feature level, it would end the way back to
+/// older releases. The removal has succeeded, so a site that cannot be read now is no error.
+pub(in crate::cmd) async fn advise(session: &mut Session<'_>) {
+    let (Ok(site), Ok(key)) = (session.verified().await, session.key().map(|key| key.public)) else { return };
+    let is_owner = site.trust.signatory(&key, now()).is_some_and(|who| who.role == Role::Owner);
+    if is_owner && site.level >= COMPACT_LEVEL && compaction::is_due(&site.trust) {
+        session.ctx.out.hint("New computers and machines still verify the changes of many removed people and keys. To drop them: qb admin compact");
     }
 }

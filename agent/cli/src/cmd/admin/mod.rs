@@ -1,7 +1,7 @@
 //! `qb admin`: the administrators of a site and their keys.
 
 pub mod change;
-mod compact;
+pub(super) mod compact;
 pub mod join;
 pub mod list;
 pub mod public_key;
@@ -201,6 +201,7 @@ pub async fn run(ctx: &Ctx, verb: AdminCommand) -> Result<(), CliError> {
         }
         _ => false,
     };
+    let is_removal = matches!(verb, AdminCommand::Remove { .. } | AdminCommand::RevokeKey { .. });
     let site = session.verified().await?;
     if let Some(text) = key_to_compare(&verb) {
         ctx.out.print_err(&text);
@@ -219,6 +220,8 @@ pub async fn run(ctx: &Ctx, verb: AdminCommand) -> Result<(), CliError> {
         session.finish(&view, &what, (!is_theft).then_some("qb admin list"))?;
         if is_theft {
             review::show_after_revocation(&session).await;
+        } else if is_removal {
+            compact::advise(&mut session).await;
         }
     }
     Ok(())

@@ -119,6 +119,9 @@ pub(super) async fn run(session: &mut Session<'_>, args: &RevokeArgs) -> Result<
     }
     if session.ctx.globals.plan.is_none() {
         out.hint("After five minutes they can log in again, unless the provider disables their account.");
+        if !args.compromised {
+            crate::cmd::admin::compact::advise(session).await;
+        }
     }
     Ok(())
 }
