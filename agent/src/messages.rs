@@ -135,6 +135,8 @@ pub mod kind {
     pub const FLEET_COPY_ADD: u8 = 71;
     /// Read that copy, on the bulk lane: an offset, answered by a [`crate::site::fleet_copy::CopyPage`] if the voter has one.
     pub const FLEET_COPY_READ: u8 = 72;
+    /// Use a voter's files of the fleet's archive, on the bulk lane: a [`qb_link::fleet_archive::ArchiveRequest`].
+    pub const FLEET_ARCHIVE: u8 = 73;
     /// Sign the identity provider's keys: the payload of an `sso.keys`, answered by the signature, or by
     /// the reason against it.
     pub const SSO_SIGN: u8 = 80;

@@ -269,6 +269,18 @@ pub const COPY_WAIT: Duration = Duration::from_secs(10);
 pub const COPY_RENEWAL: u64 = 512;
 /// For how long a site that does not store its copy gets no pieces.
 pub const COPY_PAUSE: Duration = Duration::from_secs(3600);
+/// How many sites of a fleet get the files of its archive.
+pub const ARCHIVE_SITES: usize = 5;
+/// For how long such a site may be offline before the next one takes its place.
+pub const ARCHIVE_ABSENCE: Duration = Duration::from_hours(24);
+/// How often it is asked for all files, of which it may have lost some.
+pub const ARCHIVE_CHECK: Duration = Duration::from_hours(24);
+/// Files of a fleet that are read from sites at the same time. Each is in memory, and one slow site must not stop the others.
+pub const ARCHIVE_READS: usize = 2;
+/// The pause of a site that has to wait for those. `qb fleet repair` gives up after three times as long.
+pub const ARCHIVE_WAIT: Duration = Duration::from_secs(5);
+/// How long one such read may take: the largest file at half a megabit a second.
+pub const ARCHIVE_READ: Duration = Duration::from_mins(10);
 /// First pause after an exchange with a site failed. It doubles each time.
 pub const SYNC_RETRY: Duration = Duration::from_millis(500);
 /// Longest such pause, so that a site which regains its leader soon gets a removal. On a fork it is [`SYNC_REST`].

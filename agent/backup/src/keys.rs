@@ -39,19 +39,7 @@ pub struct Recipient {
 impl Recipient {
     /// Seals the file's key. `about` is what the file says of itself, which is authenticated.
     pub(crate) fn seal(to: PublicKey, key: &[u8], about: &[u8]) -> Result<Self, KeyError> {
-        let point = CompressedEdwardsY(to.0).decompress().ok_or(KeyError(to))?.to_montgomery();
-        let public = <X25519HkdfSha256 as Kem>::PublicKey::from_bytes(&point.to_bytes());
-        let (encapped, ciphertext) = hpke::single_shot_seal::<AesGcm256, HkdfSha256, X25519HkdfSha256>(
-            &OpModeS::Base,
-            &public.map_err(|_| KeyError(to))?,
-            INFO,
-            key,
-            about,
-        )
-        .map_err(|_| KeyError(to))?;
-        let mut bytes = encapped.to_bytes().to_vec();
-        bytes.extend_from_slice(&ciphertext);
-        Ok(Self { key: to, sealed: BASE64.encode(bytes) })
+        Ok(Self { key: to, sealed: BASE64.encode(seal_bytes(to, key, about)?) })
     }
 
     /// Opens the file's key with the seed of the person's secret key; none if it is another one's, or was changed.
@@ -61,22 +49,46 @@ impl Recipient {
 
     /// The same for a secret of any length.
     pub(crate) fn open_bytes(&self, seed: &[u8; 32], about: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
-        let bytes = BASE64.decode(&self.sealed).ok()?;
-        let (encapped, ciphertext) = bytes.split_at_checked(ENCAPPED)?;
-        // The secret scalar of an Ed25519 key is the first half of this hash.
-        let hash = Zeroizing::new(<[u8; 64]>::from(Sha512::digest(seed)));
-        let secret = <X25519HkdfSha256 as Kem>::PrivateKey::from_bytes(&hash[..32]).ok()?;
-        let encapped = <X25519HkdfSha256 as Kem>::EncappedKey::from_bytes(encapped).ok()?;
-        let opened = hpke::single_shot_open::<AesGcm256, HkdfSha256, X25519HkdfSha256>(
-            &OpModeR::Base,
-            &secret,
-            &encapped,
-            INFO,
-            ciphertext,
-            about,
-        );
-        opened.ok().map(Zeroizing::new)
+        open_bytes(seed, &BASE64.decode(&self.sealed).ok()?, about)
     }
+}
+
+/// Seals bytes to a key. `about` says what they are, and is authenticated. The result is 48 bytes longer.
+///
+/// # Errors
+/// The key is not a point of the curve.
+pub fn seal_bytes(to: PublicKey, plain: &[u8], about: &[u8]) -> Result<Vec<u8>, KeyError> {
+    let point = CompressedEdwardsY(to.0).decompress().ok_or(KeyError(to))?.to_montgomery();
+    let public = <X25519HkdfSha256 as Kem>::PublicKey::from_bytes(&point.to_bytes());
+    let (encapped, ciphertext) = hpke::single_shot_seal::<AesGcm256, HkdfSha256, X25519HkdfSha256>(
+        &OpModeS::Base,
+        &public.map_err(|_| KeyError(to))?,
+        INFO,
+        plain,
+        about,
+    )
+    .map_err(|_| KeyError(to))?;
+    let mut bytes = encapped.to_bytes().to_vec();
+    bytes.extend_from_slice(&ciphertext);
+    Ok(bytes)
+}
+
+/// Opens what [`seal_bytes`] made, with the seed of the secret key. None if it was sealed for anything else, or was changed.
+pub fn open_bytes(seed: &[u8; 32], sealed: &[u8], about: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+    let (encapped, ciphertext) = sealed.split_at_checked(ENCAPPED)?;
+    // The secret scalar of an Ed25519 key is the first half of this hash.
+    let hash = Zeroizing::new(<[u8; 64]>::from(Sha512::digest(seed)));
+    let secret = <X25519HkdfSha256 as Kem>::PrivateKey::from_bytes(&hash[..32]).ok()?;
+    let encapped = <X25519HkdfSha256 as Kem>::EncappedKey::from_bytes(encapped).ok()?;
+    let opened = hpke::single_shot_open::<AesGcm256, HkdfSha256, X25519HkdfSha256>(
+        &OpModeR::Base,
+        &secret,
+        &encapped,
+        INFO,
+        ciphertext,
+        about,
+    );
+    opened.ok().map(Zeroizing::new)
 }
 
 /// The people who can open backups: recovery keys, or owners while there are none. Keys of browsers and of hardware

@@ -32,7 +32,7 @@ use qb_model::settings::Subnet;
 use serde::{Deserialize, Serialize};
 
 pub use data_key::{DataKey, EncryptError, data_lines, encrypted_data, secret_check};
-pub use keys::{KeyError, recipients};
+pub use keys::{KeyError, open_bytes, recipients, seal_bytes};
 pub use password::{PasswordDescription, describe_password, open_password, seal_password};
 pub use sealed::{Header, OpenError, Opener, SealError, is_sealed, seal};
 pub use secret::{open_secret, seal_secret};

@@ -34,7 +34,8 @@ pub(super) async fn answer(services: &Services, body: &[u8]) -> Result<Bytes, Pr
         }
     };
     let copying = async { services.fleet_copy.add(request.copy.filter(|_| is_member)?).await };
-    let ((), copy) = tokio::join!(applying, copying);
+    let archiving = async { services.fleet_copy.archive(request.archive.filter(|_| is_member)?).await };
+    let ((), copy, archive) = tokio::join!(applying, copying, archiving);
     let (report, proof) =
         fleet_report::current(services).await.map(|texts| (texts.report, texts.proof)).unzip();
     let if_new = |text: Option<String>, known: Option<Digest>| {
@@ -48,6 +49,7 @@ pub(super) async fn answer(services: &Services, body: &[u8]) -> Result<Bytes, Pr
         report: if_new(report, request.report),
         proof: if_new(proof, request.proof),
         copy,
+        archive,
     };
     Ok(response.encode().into())
 }

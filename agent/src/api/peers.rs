@@ -231,6 +231,7 @@ impl PeerRequests {
             kind::FLEET_REPORT => answer(body, &fleet_report::sign(&self.with, read(body)?).await?),
             kind::FLEET_COPY_ADD => answer(body, &self.with.fleet_copy.add_here(read(body)?).await?),
             kind::FLEET_COPY_READ => answer(body, &self.with.fleet_copy.read_here(read(body)?).await?),
+            kind::FLEET_ARCHIVE => answer(body, &self.with.fleet_copy.archive_here(read(body)?).await?),
             kind::AUDIT_SEGMENT => {
                 answer(body, &self.with.archive.serve(read(body)?).await.map_err(|e| e.to_string())?)
             }

@@ -181,6 +181,11 @@ pub fn empty_dir(dir: &Path, first: &[&str]) -> Result<bool, FileError> {
     Ok(true)
 }
 
+/// Deletes a directory with everything in it, if it exists.
+pub fn remove_dir(dir: &Path) -> Result<(), FileError> {
+    if empty_dir(dir, &[])? { fs::remove_dir(dir).map_err(io("delete", dir)) } else { Ok(()) }
+}
+
 /// The names of all entries of a directory; `None` if the directory does not exist.
 pub fn names(dir: &Path) -> Result<Option<Vec<String>>, FileError> {
     let entries = match fs::read_dir(dir) {

@@ -10,6 +10,8 @@ use qb_model::wire::{Form, WireError, append_body, body_exact};
 use qb_model::{Digest, PublicKey};
 use serde::{Deserialize, Serialize};
 
+use crate::fleet_archive::{ArchiveRequest, ArchiveResponse};
+
 /// What the relay sends.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SyncRequest {
@@ -22,6 +24,9 @@ pub struct SyncRequest {
     /// Entries for the site's copy of the log. A piece without any only asks how far that copy is.
     #[serde(default)]
     pub copy: Option<CopyPiece>,
+    /// A request about the files of the fleet's archive at the site.
+    #[serde(default)]
+    pub archive: Option<ArchiveRequest>,
 }
 
 /// How far a site's copy of the fleet's log is. A copy has the entries that an owner's checkpoint names, and all later ones.
@@ -62,6 +67,9 @@ pub struct SyncResponse {
     /// The position of its copy after the request's piece. None without a piece, or if no voter keeps a copy.
     #[serde(default)]
     pub copy: Option<CopyPosition>,
+    /// The answer to the request about the archive. None without one, or if no voter could carry it out.
+    #[serde(default)]
+    pub archive: Option<ArchiveResponse>,
 }
 
 macro_rules! encoding {

@@ -23,6 +23,7 @@
 //! | [`tunnel`] | an administrator's tunnel to an agent: Noise between `qb` and the node |
 //! | [`push`] | messages of the push stream, both directions |
 //! | [`fleet`] | the request that delivers a fleet log and collects reports |
+//! | [`fleet_archive`] | the files of a fleet's archive that travel with that request |
 //! | [`ws`] | a WebSocket as a stream of bytes |
 //! | [`dial`] | connecting to a relay: address, proxy, TLS |
 //! | [`tcp`] | connecting to a host that has several addresses |
@@ -41,6 +42,7 @@ pub mod backoff;
 pub mod certificate;
 pub mod dial;
 pub mod fleet;
+pub mod fleet_archive;
 mod gather;
 pub mod handshake;
 pub mod hello;

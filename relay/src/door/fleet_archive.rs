@@ -26,10 +26,15 @@ fn proved(live: &FleetLog, oldest: &[u8], entries: &[String]) -> Result<Vec<(u64
 /// Stores those entries of a request that come just before the ones that the relay has without a gap.
 pub(super) async fn add(relay: &Relay, fleet: &LiveFleet, request: Request) -> Answer<FleetArchiveView> {
     let (FleetArchive { entries }, _slot) = read_upload(relay, fleet, request).await?;
+    Ok(FleetArchiveView { v: 1, complete_from: add_entries(relay, fleet, entries).await? })
+}
+
+/// The same for envelopes from anywhere. Returns the number from which the relay then has every entry.
+pub(crate) async fn add_entries(relay: &Relay, fleet: &LiveFleet, entries: Vec<String>) -> Answer<u64> {
     let complete_from = relay.store.complete_from(fleet.id).await?;
     let oldest = relay.store.fleet_entries_at(fleet.id, vec![complete_from]).await?.pop();
     let Some(oldest) = oldest.filter(|_| complete_from > 0 && !entries.is_empty()) else {
-        return Ok(FleetArchiveView { v: 1, complete_from });
+        return Ok(complete_from);
     };
     let live = fleet.log();
     let verified = tokio::task::spawn_blocking(move || proved(&live, &oldest, &entries)).await;
@@ -39,5 +44,5 @@ pub(super) async fn add(relay: &Relay, fleet: &LiveFleet, request: Request) -> A
     check_quota(relay, fleet, (bytes, Room::Archive), relay.settings().quota(&fleet.org).fleet_mib).await?;
     relay.store.add_archived(fleet.id, new).await?;
     fleet.wake_sites();
-    Ok(FleetArchiveView { v: 1, complete_from: relay.store.complete_from(fleet.id).await? })
+    Ok(relay.store.complete_from(fleet.id).await?)
 }

@@ -82,11 +82,8 @@ pub(super) async fn append(
     let signed = SignedEntry::parse(entry.as_bytes()).map_err(|why| refusal(&why))?;
     let (log, head) = (fleet.log(), signed.head());
     if fleet.has_entry(&relay.store, &log, &head).await? {
-        if parts.is_some() {
-            let room = if log.is_archived(head.seq) { Room::Archive } else { Room::InForce };
-            let new = prepare(relay, fleet, &log, &signed, (parts, room)).await?;
-            relay.store.add_parts(new, room == Room::Archive).await?;
-            fleet.wake_sites();
+        if let Some(parts) = parts {
+            add_parts(relay, fleet, &signed, parts).await?;
         }
         return Ok(());
     }
@@ -116,6 +113,21 @@ pub(super) async fn append(
     }
     tracing::info!(fleet = %fleet.id, seq = head.seq, "an entry was appended to the fleet log");
     unregister_unlisted(relay, fleet, &log, &signed.entry().body).await
+}
+
+/// Verifies and stores the parts of an entry that is in the log.
+pub(crate) async fn add_parts(
+    relay: &Relay,
+    fleet: &LiveFleet,
+    signed: &SignedEntry,
+    parts: String,
+) -> Answer<()> {
+    let log = fleet.log();
+    let room = if log.is_archived(signed.entry().seq) { Room::Archive } else { Room::InForce };
+    let new = prepare(relay, fleet, &log, signed, (Some(parts), room)).await?;
+    relay.store.add_parts(new, room == Room::Archive).await?;
+    fleet.wake_sites();
+    Ok(())
 }
 
 /// Refuses an entry after the order that moved the fleet away, since it would fork the log. That order can be withdrawn or

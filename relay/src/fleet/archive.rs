@@ -11,12 +11,12 @@ use qb_model::fleet::entry::SignedEntry;
 use qb_model::fleet::log::{FleetLog, Retention};
 use qb_model::fleet::queue::MAX_OPEN;
 use qb_model::fleet::sync::Want;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::spawn_blocking;
 
 use super::{LiveFleet, damaged};
 use crate::clock::now;
-use crate::limits::FLEET_PAGE_BYTES;
+use crate::limits::{ARCHIVE_READS, FLEET_PAGE_BYTES};
 use crate::store::{FleetRevision, LiveEntries, RESTORING, Store, StoreError};
 
 /// How many entries are read from the archive at a time. Each has at most 64 KiB.
@@ -85,6 +85,8 @@ impl LiveFleet {
             revision: Mutex::new(row.revision),
             parts: tokio::sync::Mutex::default(),
             copies: super::copies::Copies::default(),
+            archive_reads: Arc::new(Semaphore::new(ARCHIVE_READS)),
+            without_archive: Mutex::default(),
         });
         let shared = Arc::clone(&fleet);
         spawn_blocking(move || shared.add_results(&results)).await.map_err(|_| StoreError::Lost)?;

@@ -19,10 +19,12 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::LiveFleet;
+use super::archive_files::Files;
+use super::archiving::Archiving;
 use super::copies::Copying;
 use super::reports::LatestReport;
 use crate::limits::{
-    COPY_WAIT, PROBE, RESULTS_GATHER, RESULTS_SITE, SYNC, SYNC_REST, SYNC_RETRY, SYNC_RETRY_MAX,
+    ARCHIVE_WAIT, COPY_WAIT, PROBE, RESULTS_GATHER, RESULTS_SITE, SYNC, SYNC_REST, SYNC_RETRY, SYNC_RETRY_MAX,
 };
 use crate::link::request::{self, LinkRequest};
 use crate::relay::Relay;
@@ -52,6 +54,7 @@ struct Delivery {
     /// Why the site gets no entries, as it was last logged.
     withheld: Option<&'static str>,
     copying: Copying,
+    archiving: Archiving,
     /// Whether the site is known not to rest on a claim alone. Until then it gets no entries.
     is_settled: bool,
 }
@@ -115,6 +118,7 @@ impl Delivery {
             stalled: None,
             withheld: None,
             copying: Copying::default(),
+            archiving: Archiving::default(),
             is_settled: false,
         }
     }
@@ -125,6 +129,7 @@ impl Delivery {
         if is_due {
             (self.stalled, self.due) = (None, Instant::now() + SYNC_REST);
             self.copying.forget();
+            self.archiving.forget();
         }
         if let Err(error) = self.catch_up(relay, site, has_news || is_due).await {
             if self.failures == 0 {
@@ -135,6 +140,9 @@ impl Delivery {
             let longest = if is_forked { SYNC_REST } else { SYNC_RETRY_MAX };
             self.due = Instant::now() + SYNC_RETRY.saturating_mul(1 << self.failures.min(16)).min(longest);
             self.failures = self.failures.saturating_add(1);
+        }
+        if self.archiving.is_waiting {
+            self.due = self.due.min(Instant::now() + ARCHIVE_WAIT);
         }
         if self.copying.is_waiting {
             let spread = Duration::from_millis(100 * u64::from(site.id().0.0[0]));
@@ -193,7 +201,13 @@ impl Delivery {
                 None => None,
             };
             let (has_offer, reaches) = (offer.is_some(), piece.as_ref().map(|piece| piece.reaches));
-            if !std::mem::take(&mut must_ask) && !has_offer && piece.is_none() {
+            let (is_asked, files) = (std::mem::take(&mut must_ask), Files { relay, fleet: &fleet });
+            // After an error, only the next attempt may ask.
+            let archive = match member_of.is_some() && (is_asked || self.want.is_some()) && piece.is_none() {
+                true => self.archiving.next_request(files, site).await,
+                false => None,
+            };
+            if !is_asked && !has_offer && piece.is_none() && archive.is_none() {
                 if position.is_some() && position != self.stalled {
                     self.failures = 0;
                 }
@@ -202,7 +216,8 @@ impl Delivery {
             // After an error, the position is unknown.
             let before = self.want.take();
             let copy = piece.or_else(|| self.copying.question());
-            let request = SyncRequest { offer, report: report.digest, proof: report.proof_digest, copy };
+            let request =
+                SyncRequest { offer, report: report.digest, proof: report.proof_digest, copy, archive };
             let mut response = exchange(site, &request, self.failures).await?;
             // Perhaps only this node is cut off from the voters.
             if response.no_voter && site.links.live().len() > 1 {
@@ -210,6 +225,11 @@ impl Delivery {
             }
             if request.copy.is_some() {
                 self.copying.record(site, reaches, response.copy);
+            }
+            if request.archive.is_some() {
+                self.archiving.record(files, site, response.archive).await;
+            } else if reaches.is_some() {
+                self.archiving.note_copy();
             }
             store_results(relay, &fleet, &response.results).await?;
             if let Some(text) = response.report {

@@ -6,19 +6,22 @@
 //! | `archive` | opens a stored fleet, and reads archived entries |
 //! | `delivery` | brings each site what it lacks, and collects its results |
 //! | `copies` | has each site keep a copy of the log, from which an owner can rebuild the relay |
+//! | `archiving` `archive_files` | has some sites keep the archived entries and the parts, and reads back those that the relay lacks |
 //! | `reports` | verifies and stores the reports of a site |
 //! | `alerts` `groups` | sends the alerts of all sites on the fleet's channels |
 //! | `metrics` | the metrics of an org |
 
 pub(crate) mod alerts;
 mod archive;
+mod archive_files;
+mod archiving;
 mod copies;
 pub(crate) mod delivery;
 mod groups;
 pub(crate) mod metrics;
 mod reports;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Display;
 use std::sync::Arc;
 
@@ -32,10 +35,10 @@ use qb_model::fleet::sync::Results;
 use qb_model::key::KeyId;
 use qb_model::limits::ISSUED_AHEAD_MS;
 use qb_model::trust::{Membership, Signatory};
-use qb_model::{Digest, Millis, Name, PublicKey};
+use qb_model::{Digest, Millis, Name, PublicKey, SiteId};
 use qb_portal::Answer;
 use qb_portal::view::{FleetView, Problem};
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::spawn_blocking;
 
 use crate::clock::now;
@@ -54,6 +57,10 @@ pub(crate) struct LiveFleet {
     /// The parts that were read last, by root. Locked while some are read, so that all sites share one read.
     parts: tokio::sync::Mutex<VecDeque<(Digest, Arc<Parts>)>>,
     copies: copies::Copies,
+    /// The places for files that are being read from sites.
+    archive_reads: Arc<Semaphore>,
+    /// The sites at this instance that store no files of the archive: their agents are too old, or their disks are full.
+    without_archive: Mutex<BTreeSet<SiteId>>,
 }
 
 fn damaged(fleet: Digest, why: impl Display) -> StoreError {

@@ -199,6 +199,12 @@ impl Store {
         self.read(move |db| Ok(db.all(sql, values![fleet, root], |row| row.bytes(0))?.pop())).await
     }
 
+    /// Whether the parts with a root are stored.
+    pub(crate) async fn has_parts(&self, fleet: Digest, root: Digest) -> Result<bool, StoreError> {
+        let sql = "SELECT count(*) FROM fleet_parts WHERE fleet = ?1 AND root = ?2";
+        self.read(move |db| Ok(db.count(sql, values![fleet, root])? > 0)).await
+    }
+
     /// Ids and envelopes of the entries that wait for approvals.
     pub(crate) async fn pending_entries(&self, fleet: Digest) -> Result<Vec<(Digest, Vec<u8>)>, StoreError> {
         let sql = "SELECT digest, envelope FROM fleet_pending WHERE fleet = ?1 ORDER BY digest";

@@ -349,6 +349,7 @@ impl Site for Door {
             report: serde_json::to_string(&report.sign(&key(self.site.base, voter))).ok(),
             proof: serde_json::to_string(&proof).ok(),
             copy: None,
+            archive: None,
         };
         Ok(response.encode().into())
     }

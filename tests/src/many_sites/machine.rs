@@ -194,6 +194,7 @@ impl Machine {
             proof: unless_held(&self.proof, request.proof),
             no_voter: false,
             copy: None,
+            archive: None,
         }
     }
 }

@@ -1,8 +1,10 @@
 //! A copy of the fleet's log on a voter's disk, from which an owner rebuilds a relay that has lost it.
 //!
 //! The relay sends it to the gateway, which passes it on to the first voter that answers. It is not in the replicated state,
-//! since every node would hold it in memory. A voter whose copy is missing or old gets the rest from the relay.
+//! since every node would hold it in memory. A voter whose copy is missing or old gets the rest from the relay. At some
+//! sites, the relay stores the files of its archive in the same way.
 
+mod archive;
 mod store;
 
 use std::collections::BTreeSet;
@@ -12,6 +14,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use qb_link::fleet::{CopyPiece, CopyPosition};
+use qb_link::fleet_archive::{ArchiveRequest, ArchiveResponse};
 use qb_mesh::Lane;
 use qb_model::NodeId;
 use qb_model::state::SiteState;
@@ -83,6 +86,31 @@ impl FleetCopy {
         None
     }
 
+    /// Has the voters carry out a request about the fleet's archive. The first that can stores a file, and a file counts
+    /// wherever it is. None if no voter can answer.
+    pub async fn archive(&self, request: ArchiveRequest) -> Option<ArchiveResponse> {
+        let mut all = None::<ArchiveResponse>;
+        for voter in self.voters() {
+            let answer = match voter == self.node.id() {
+                true => self.archive_here(request.clone()).await,
+                false => self.ask(voter, kind::FLEET_ARCHIVE, &request).await,
+            };
+            let answer =
+                answer.inspect_err(|why| tracing::debug!(%voter, "cannot use the fleet's archive: {why}"));
+            let Ok(mut response) = answer else { continue };
+            if response.piece.is_some() || matches!(request, ArchiveRequest::Put(..)) {
+                return Some(response);
+            }
+            if let Some(others) = all {
+                response.voters.extend(others.voters);
+                response.has_files |= others.has_files;
+                response.has.iter_mut().zip(others.has).for_each(|(has, other)| *has |= other);
+            }
+            all = Some(response);
+        }
+        all
+    }
+
     /// A page of the copy that ends where the site is, or else of the newest. None if no voter has one.
     ///
     /// # Errors
@@ -121,10 +149,7 @@ impl FleetCopy {
     /// The site is in no fleet, or the disk is full or fails.
     pub async fn add_here(&self, piece: CopyPiece) -> Result<CopyPosition, String> {
         let site = position(&self.node.site()).ok_or("the site is not in a fleet")?;
-        let has_failed = self.failed.lock().is_some_and(|at| at.elapsed() < AFTER_FAILURE);
-        if has_failed || screening::disk_full(&self.node) {
-            return Err("the disk is full, or has failed".to_owned());
-        }
+        self.check_disk()?;
         self.has_files.store(true, Ordering::Relaxed);
         let add = move |store: &mut Store| {
             Ok((store.percent_used(), store.add(&site, piece)?, store.percent_used()))
@@ -138,6 +163,54 @@ impl FleetCopy {
             self.node.events.publish(events::now(), "node", self.node.facts().host.as_str(), text);
         }
         Ok(position)
+    }
+
+    /// Carries out a request about the fleet's archive on this node.
+    ///
+    /// # Errors
+    /// This node has no copy of the log of the site's fleet, or does not store the piece.
+    pub async fn archive_here(&self, request: ArchiveRequest) -> Result<ArchiveResponse, String> {
+        let state = self.node.site();
+        let site = position(&state).ok_or("the site is not in a fleet")?;
+        let (voters, now) = (vec![self.node.id()], state.log_time());
+        drop(state);
+        if matches!(request, ArchiveRequest::Put(..)) {
+            self.check_disk()?;
+        }
+        let carry_out = move |store: &mut Store| {
+            let Some(archive) = store.archive(site.fleet) else {
+                return Ok(Err("this node has no copy of the fleet's log"));
+            };
+            let (mut has, mut piece, before) = (Vec::new(), None, archive.dropped());
+            match request {
+                // A relay asks this every few minutes, also when it no longer sends any files.
+                ArchiveRequest::Has(names) if names.is_empty() => drop(archive.delete_expired(now)?),
+                ArchiveRequest::Has(names) => has = archive.has(&names, site.seq),
+                ArchiveRequest::Get(name, offset) => piece = archive.get(&name, offset)?,
+                ArchiveRequest::Put(name, piece) if archive.put(name, &piece, now)? => {}
+                ArchiveRequest::Put(..) => {
+                    return Ok(Err("the archive is full, or the piece does not fit its file"));
+                }
+            }
+            let dropped = archive.dropped().filter(|seq| Some(*seq) != before);
+            Ok(Ok((ArchiveResponse { voters, has_files: archive.has_files(), has, piece }, dropped)))
+        };
+        let (response, dropped) = self.on_disk(carry_out).await??;
+        if let Some(seq) = dropped {
+            let text = format!(
+                "has deleted the parts of the fleet's orders up to {seq} for lack of room; if the relay loses them, sign again those that a site still needs"
+            );
+            self.node.events.publish(events::now(), "node", self.node.facts().host.as_str(), text);
+        }
+        Ok(response)
+    }
+
+    fn check_disk(&self) -> Result<(), String> {
+        let has_failed = self.failed.lock().is_some_and(|at| at.elapsed() < AFTER_FAILURE);
+        if has_failed || screening::disk_full(&self.node) {
+            return Err("the disk is full, or has failed".to_owned());
+        }
+        Ok(())
     }
 
     /// A page of this node's copy, if it has one of the site's fleet.

@@ -10,6 +10,7 @@ use qb_model::Digest;
 use qb_model::action::FleetHead;
 use serde::{Deserialize, Serialize};
 
+use super::archive::Archive;
 use crate::context::files::{self, FileError};
 
 const INDEX: &str = "copies.json";
@@ -65,13 +66,21 @@ struct Index {
 pub(super) struct Store {
     dir: PathBuf,
     index: Option<Index>,
+    /// Its files are of the fleet in the index.
+    archive: Archive,
 }
 
 impl Store {
     /// A damaged index counts as none, since the relay sends the copy again.
     pub(super) fn open(dir: PathBuf) -> Self {
         let bytes = files::read_bounded(&dir.join(INDEX), INDEX_BYTES).ok().flatten();
-        Self { dir, index: bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()) }
+        let index = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        Self { archive: Archive::new(dir.join("archive")), dir, index }
+    }
+
+    /// The files of a fleet's archive; none unless this node has a copy of that fleet's log.
+    pub(super) fn archive(&mut self, fleet: Digest) -> Option<&mut Archive> {
+        self.written().is_some_and(|site| site.fleet == fleet).then_some(&mut self.archive)
     }
 
     /// Where the site was when the files were last changed; none without files.
@@ -142,6 +151,9 @@ impl Store {
     }
 
     fn save(&mut self, index: Index) -> Result<(), FileError> {
+        if self.written().is_some_and(|site| site.fleet != index.site.fleet) {
+            self.archive.delete()?;
+        }
         // It has no map, so it can always be serialized.
         files::write_atomic(&self.dir.join(INDEX), &serde_json::to_vec(&index).unwrap_or_default(), 0o600)?;
         self.index = Some(index);
@@ -164,6 +176,7 @@ impl Store {
     }
 
     pub(super) fn delete(&mut self) -> Result<(), FileError> {
+        self.archive.delete()?;
         files::remove(&self.path(0))?;
         files::remove(&self.path(1))?;
         files::remove(&self.dir.join(INDEX))?;

@@ -2,12 +2,14 @@
 
 use anyhow::{Result, ensure};
 use qb_client::Context;
+use qb_model::Digest;
 use qb_model::action::Action;
 use qb_model::fleet::entry::Body;
 use qb_model::fleet::selector::Selector;
 use qb_model::fleet::step::{Order, Step};
 use qb_model::limits::DAY_MS;
 use qb_tests::signing::now;
+use sha2::{Digest as _, Sha256};
 
 use super::Fleet;
 use super::history::{comes_back, with_dark_site};
@@ -26,8 +28,13 @@ impl Fleet {
         self.deploy_padded(computer, versions, 0)
     }
 
-    /// The same with manifests that are so many lines of 100 bytes longer.
-    fn deploy_padded(&self, computer: &str, versions: std::ops::Range<u32>, lines: usize) -> Result<()> {
+    /// The same with manifests that are so many lines of 100 bytes longer, which hardly compress.
+    pub(super) fn deploy_padded(
+        &self,
+        computer: &str,
+        versions: std::ops::Range<u32>,
+        lines: usize,
+    ) -> Result<()> {
         let context = Context::open(Some(&self.dir.join(computer).join("config.toml")))?;
         tokio::runtime::Runtime::new()?.block_on(async {
             let mut session = context.fleet().await?;
@@ -38,7 +45,10 @@ impl Fleet {
                 let manifest = format!(
                     "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: shop}}\ndata: {{version: \"{version}\"}}"
                 );
-                let padding = std::iter::repeat_n("#".repeat(100), lines);
+                let padding = (0..lines).map(|line| {
+                    let [a, b] = [0, 1].map(|half| Digest(Sha256::digest(format!("{version} {line} {half}")).into()));
+                    format!("{:#>100}", format!("{a}{b}"))
+                });
                 let manifest = manifest.lines().map(str::to_owned).chain(padding).collect();
                 let step = Step::Do(Action::ClusterAddonSet { cluster: "prod".parse()?, addon: "shop".parse()?, manifest });
                 let order = Order::new(Selector::all(), now().plus(180 * DAY_MS), vec![step]);
@@ -56,8 +66,10 @@ impl Fleet {
         Ok(size("log.jsonl")? + size("archive.jsonl").unwrap_or(0))
     }
 
+    /// Rebuilds the relay when the sites have lost their files of the archive, too.
     fn repair_from(&mut self, computer: &str) -> Result<()> {
         self.lose_database()?;
+        self.shell("rm -rf ./*/node-*/fleet-log/archive")?;
         let link = self.relay.invite("acme")?;
         self.on_computers(&format!(
             "echo '{link}' | at {computer} relay org join --key acme; at {computer} fleet repair --no-wait"

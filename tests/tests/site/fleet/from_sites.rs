@@ -25,7 +25,7 @@ impl Fleet {
     }
 
     /// Adds the pipeline `ci`, and writes the fleet's id to the file `id`.
-    fn add_pipeline(&self) -> Result<()> {
+    pub(super) fn add_pipeline(&self) -> Result<()> {
         self.shell(
             r#"qb key new ci --no-passphrase; qb fleet show | sed -n 's/^id  *//p' >id
             qb fleet admin add ci --role operator --class automation --public-key="$(qb key export-public ci)" --expires 90d -y"#,
@@ -33,7 +33,7 @@ impl Fleet {
     }
 
     /// Has the key `key` of the laptop accept an invitation to an org.
-    fn rejoin(&self, org: &str, key: &str) -> Result<()> {
+    pub(super) fn rejoin(&self, org: &str, key: &str) -> Result<()> {
         let link = self.relay.invite(org)?;
         self.on_computers(&format!("echo '{link}' | at none relay org join --key keys/{key}.key"))
     }
@@ -154,10 +154,15 @@ fn a_fleet_of_any_age_is_rebuilt_from_a_site_that_joined_today() {
         fleet.shell(
             "test $(cat oslo/node-1/fleet-log/*.jsonl | wc -c) -lt $((2 * $(wc -c <fleets/acme/log.jsonl)))",
         )?;
+        let runs = fleet.qb.json(&["fleet", "show"])?["head"]["seq"].as_u64().context("it has no head")? / 64;
+        eventually(10 * SOON, "the site has the archive", || {
+            fleet.shell(&format!("test $(find oslo/node-1/fleet-log -name '*.entries' | wc -l) -ge {runs}"))
+        })?;
         fleet.lose_database()?;
         fleet.rejoin("acme", "acme")?;
         fleet.on_computers(&format!(
             r#"fails 0 'from 1 of 1 site' at bare {REPAIR} --from "$(cat oslo.id)" -y
+            if grep 'lack archived' said; then exit 1; fi
             at bare fleet admin list -o json | cmp - people
             fails 0 'confirmed by 1 site' at bare heal pause --all-sites -y --wait=60s"#
         ))

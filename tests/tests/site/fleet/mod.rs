@@ -1,6 +1,7 @@
 //! Fleets of real processes: a relay, some sites, and the laptop of their owner.
 
 mod addon_upgrades;
+mod archive_files;
 mod bootstrap;
 mod bundles;
 mod charts;

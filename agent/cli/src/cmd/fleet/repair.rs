@@ -1,5 +1,6 @@
 //! `qb fleet repair`. It sends the log and the bundles: a relay registers the sites that a fleet lists when their agents connect.
 
+mod archive;
 mod start;
 
 use std::path::PathBuf;
@@ -101,7 +102,6 @@ fn ahead(log: &FleetLog, sites: &[SiteInput]) -> Vec<(SiteId, Name)> {
 async fn send(fleet: &mut FleetSession<'_>) -> Result<upload::Sent, CliError> {
     let paths = &fleet.ctx.paths;
     let sent = upload::send_missing(fleet, &fleet.config.open_archive(paths, &fleet.log)?, 0).await?;
-    sent.warn_of_gap(fleet.ctx);
     fleet.refresh().await?;
     fleet.config.save_log(paths, &fleet.log)?;
     Ok(sent)
@@ -133,6 +133,7 @@ pub(super) async fn run(ctx: &Ctx, args: RepairArgs) -> Result<(), CliError> {
     }
     // A recovery key cannot read reports.
     if fleet.author().is_err() {
+        sent.warn_of_gap(ctx);
         return check_complete(&fleet, None, &sent.incomplete);
     }
     if let Err(error) = check_room(&fleet).await {
@@ -143,6 +144,8 @@ pub(super) async fn run(ctx: &Ctx, args: RepairArgs) -> Result<(), CliError> {
         sent = send(&mut fleet).await?;
         ctx.out.hint(&format!("The relay has the log up to entry {} now.", fleet.log.head().seq));
     }
+    let sent = Box::pin(archive::await_from_sites(&fleet, &sites, sent)).await?;
+    sent.warn_of_gap(ctx);
     let absent = report(&fleet, &sites)?.map(|absent| {
         CliError::still_going(format!(
             "The relay has no report yet from {absent}. Each site registers when it connects."

@@ -218,11 +218,41 @@ pub(super) struct Sent {
 }
 
 impl Sent {
+    /// Whether the relay lacks archived entries or parts.
+    pub(super) fn is_short(&self) -> bool {
+        self.complete_from.is_some_and(|from| from > 0) || !self.incomplete.is_empty()
+    }
+
+    /// Asks the relay again for what it lacked, since it reads that from the sites. Returns whether it has got some.
+    ///
+    /// # Errors
+    /// The relay cannot be reached, or the archive cannot be read.
+    pub(super) async fn refresh(
+        &mut self,
+        fleet: &FleetSession<'_>,
+        archive: &Archive,
+    ) -> Result<bool, CliError> {
+        let before = (self.complete_from, self.incomplete.len());
+        if self.complete_from.is_some_and(|from| from > 0) {
+            let view: FleetArchiveView =
+                fleet.client.post(&fleet.path("/archive"), &FleetArchive { entries: Vec::new() }).await?;
+            self.complete_from = Some(view.complete_from);
+        }
+        // The relay reads them in this order.
+        while let Some((seq, _)) = self.incomplete.first() {
+            if fleet.visible_parts(&archive.get(*seq)?).await?.is_none() {
+                break;
+            }
+            self.incomplete.remove(0);
+        }
+        Ok(before != (self.complete_from, self.incomplete.len()))
+    }
+
     /// Warns if the relay still lacks archived entries.
     pub(super) fn warn_of_gap(&self, ctx: &Ctx) {
         if let Some(from @ 1..) = self.complete_from {
             ctx.out.print_err(&format!(
-                "The relay and this computer lack archived entries before entry {from}. To add them, run on a computer that has them: qb fleet repair
+                "The relay and this computer lack archived entries before entry {from}. The relay reads them from a site that keeps them, once that connects. If none does, run on a computer that has them: qb fleet repair
 Otherwise a site that has been offline since before that entry must join again: qb fleet join SITE --again"
             ));
         }
