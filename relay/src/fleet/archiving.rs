@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
 use qb_link::fleet_archive::{ArchiveRequest, ArchiveResponse, FileName, PIECE_BYTES, Piece};
+use qb_model::fleet::log::FleetLog;
 use qb_model::{Digest, NodeId, PublicKey};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
@@ -15,45 +16,41 @@ use tokio::time::Instant;
 use super::archive_files::Files;
 use crate::clock::now;
 use crate::limits::{ARCHIVE_ABSENCE, ARCHIVE_CHECK, ARCHIVE_READ, ARCHIVE_SITES, SYNC_REST};
+use crate::relay::Relay;
 use crate::site::LiveSite;
 
 /// More voters than a site has.
 const VOTERS: usize = 16;
 
-/// The listed sites that are members of the fleet, in the order of their ids.
-fn members(Files { relay, fleet }: Files<'_>, mut visit: impl FnMut(&LiveSite) -> bool) {
-    for site in fleet.log().sites().keys().filter_map(|id| relay.site(id)) {
-        if site.verified().trust.fleet().is_some_and(|it| it.fleet == fleet.id) && !visit(&site) {
-            return;
-        }
-    }
+/// The sites that a log lists and that have joined its fleet, in the order of their ids.
+fn members(relay: &Relay, log: &FleetLog) -> impl Iterator<Item = Arc<LiveSite>> {
+    let has_joined =
+        |site: &Arc<LiveSite>| site.verified().trust.fleet().is_some_and(|it| it.fleet == log.id());
+    log.sites().keys().filter_map(|id| relay.site(id)).filter(has_joined)
 }
 
-/// Whether a site gets the files: it is among the first members that store them and are not long offline.
-fn is_chosen(files: Files<'_>, site: &LiveSite) -> bool {
-    let (mut earlier, mut is_found) = (0, false);
-    members(files, |member| {
+/// Whether a site gets the files: it is among the first members, not counting others that store none or are long offline.
+fn is_chosen(Files { relay, fleet }: Files<'_>, site: &LiveSite) -> bool {
+    let is_candidate = |member: &Arc<LiveSite>| {
         let absence = member.links.down_since().map_or(0, |since| now().saturating_sub(since));
-        let stores = !files.fleet.without_archive.lock().contains(&member.id());
-        earlier += usize::from(stores && u128::from(absence) < ARCHIVE_ABSENCE.as_millis());
-        is_found = member.id() == site.id();
-        !is_found && earlier < ARCHIVE_SITES
-    });
-    is_found
+        let stores = !fleet.without_archive.lock().contains(&member.id());
+        member.id() == site.id() || (stores && u128::from(absence) < ARCHIVE_ABSENCE.as_millis())
+    };
+    members(relay, &fleet.log())
+        .filter(is_candidate)
+        .take(ARCHIVE_SITES)
+        .any(|member| member.id() == site.id())
 }
 
 /// The relays for which a site's parts are sealed: this one, and those that most listed sites trust. The owner of a single site
 /// can add any relay to it, and must not read the values of the others.
-fn recipients(files: Files<'_>, site: &LiveSite) -> Vec<PublicKey> {
+fn recipients(Files { relay, fleet }: Files<'_>, site: &LiveSite) -> Vec<PublicKey> {
+    let (own, verified, log) = (relay.public, site.verified(), fleet.log());
     let is_common = |key: &PublicKey| {
-        let mut trusting = 0;
-        members(files, |member| {
-            trusting += usize::from(member.verified().trust.relays().contains_key(key));
-            true
-        });
-        2 * trusting > files.fleet.log().sites().len()
+        let trusting =
+            members(relay, &log).filter(|member| member.verified().trust.relays().contains_key(key));
+        2 * trusting.count() > log.sites().len()
     };
-    let (own, verified) = (files.relay.public, site.verified());
     let others = verified.trust.relays().keys().copied().filter(|key| *key != own && is_common(key));
     std::iter::once(own).chain(others).collect()
 }

@@ -62,7 +62,8 @@ struct Delivery {
 const UNCHECKED_TIMES: &str = "it lacks a change of people from before the log was restored, whose time this relay could not check; \
     to vouch for that change, an owner of the site runs: qb relay register";
 const ARCHIVE_GAP: &str = "the log was restored without the archived entries that follow the site's last one; \
-    on a computer that has them, run: qb fleet repair; or to skip them, an owner runs: qb fleet join SITE --again";
+    the relay reads them from a connected site that keeps them; \
+    if none does, run on a computer that has them: qb fleet repair; or to skip them, an owner runs: qb fleet join SITE --again";
 
 /// Waits for a change; for ever if there is nothing to watch.
 async fn changed<T>(watched: Option<&mut watch::Receiver<T>>) {
@@ -202,7 +203,7 @@ impl Delivery {
             };
             let (has_offer, reaches) = (offer.is_some(), piece.as_ref().map(|piece| piece.reaches));
             let (is_asked, files) = (std::mem::take(&mut must_ask), Files { relay, fleet: &fleet });
-            // After an error, only the next attempt may ask.
+            // The copy of the log goes first. Without a position the last exchange has failed, and the next one is not due yet.
             let archive = match member_of.is_some() && (is_asked || self.want.is_some()) && piece.is_none() {
                 true => self.archiving.next_request(files, site).await,
                 false => None,

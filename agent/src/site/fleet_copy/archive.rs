@@ -81,7 +81,7 @@ impl Archive {
     }
 
     /// Stores a piece. Returns false if it does not follow the last one, or its file is damaged or has no room. A file that exists is
-    /// left as it is, so that no relay can erase the archive.
+    /// left as it is, so that no relay can overwrite one.
     pub(super) fn put(&mut self, name: FileName, piece: &Piece, now: Millis) -> Result<bool, FileError> {
         if files::mark(&self.path(&name)).is_some() {
             return Ok(true);
