@@ -16,7 +16,7 @@ pub fn is_due(trust: &TrustState) -> bool {
     });
     let recent = actions.take_while(|action| !matches!(action, Action::TrustCompact { .. }));
     let removals = recent.filter(|action| match action {
-        // The changes of owners are never dropped.
+        // The changes of owners stay for a year at least.
         Action::KeyRevoke { admin, .. } => trust.admins().get(admin).is_none_or(|it| it.role != Role::Owner),
         other => matches!(other, Action::AdminRemove { .. } | Action::SsoRevoke { .. }),
     });

@@ -9,7 +9,7 @@ use crate::context::session::Session;
 use crate::error::CliError;
 use crate::text::now;
 
-/// For a log that is full of what no compaction drops, such as changes of owners and publishers.
+/// For a log that is full of what a compaction keeps, such as changes of owners and policies.
 const WAY_OUT: &str =
     "if the log stays nearly full, move the clusters to a new site: qb cluster release --help";
 

@@ -1,4 +1,4 @@
-//! Who the site's owners were at the newest trust log that this node accepted. A compacted log must lead through them.
+//! The owners and changes of the newest trust log that this node accepted, as a digest. A compacted log must lead through them.
 //! Also at which audit record that log ended: a head does not fix when a rotation came, and a later one would revive old keys.
 //!
 //! This is a file beside the floor, since executors of earlier releases refuse a floor with more fields.

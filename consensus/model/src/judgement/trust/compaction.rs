@@ -1,8 +1,8 @@
 //! Compaction: owners sign a summary of the people, and the site replaces the changes that nothing rests on by placeholders.
 //!
-//! A placeholder keeps its change's digest, so all heads and the guards against replay stay. Every change of an owner stays
-//! whole, and so does every change that is not about people or the provider's keys. These lead from the charter to the owners
-//! who signed `trust.compact`, and the summary then restores what the dropped changes left behind, such as revoked keys.
+//! A placeholder keeps its change's digest, so all heads and the guards against replay stay. The changes that
+//! [stay](super::droppable) lead from the charter to the owners who signed `trust.compact`, and the summary then restores what
+//! the dropped changes left behind, such as revoked keys.
 //!
 //! A door can show any change as a placeholder. So each names its subject, whose rights end there, and the summary fixes the names.
 
@@ -11,28 +11,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+use super::droppable::InUse;
 use super::entry::rotations;
 use super::state::{Former, Members};
 use super::{Admin, TrustEntry, TrustState, replay_log};
 use crate::basics::ids::{Digest, Generation, Millis, Name, PublicKey};
 use crate::basics::wire;
-use crate::orders::action::{Action, COMPACT_LEVEL, Role, SsoKey};
+use crate::orders::action::{COMPACT_LEVEL, SsoKey};
 use crate::orders::charter::Charter;
-use crate::orders::document::TrustRecover;
 use crate::orders::outcome::{Reason, refuse};
-use crate::signing::envelope::Envelope;
 
 /// Separates the hashes of summaries from all others.
 const SUMMARY_DOMAIN: &[u8] = b"qb/trust-summary/1\0";
-
-/// What the orders in force rest on.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct InUse {
-    /// The keys that signed them.
-    pub(crate) keys: BTreeSet<PublicKey>,
-    /// The audit indexes of those that logins signed.
-    pub(crate) logins: BTreeSet<u64>,
-}
 
 /// All that droppable changes can affect. Its bytes are hashed and signed, so its fields never change.
 #[derive(Serialize, Deserialize)]
@@ -42,11 +32,14 @@ struct Summary {
     permanent: Digest,
     /// The second of them.
     droppable: Digest,
+    /// The result of [`settings_digest`].
+    settings: Digest,
     admins: BTreeMap<Name, Admin>,
     gone: BTreeMap<Name, Generation>,
     own_keys: BTreeMap<Name, u16>,
     former: BTreeMap<PublicKey, Former>,
     sso_revoked: BTreeMap<String, Millis>,
+    sso_since: Millis,
     sso_updates: Vec<Millis>,
     /// None after a rotation, which proves its keys itself. Further rotations then do not outdate the owners' signatures.
     sso_keys: Option<Vec<SsoKey>>,
@@ -56,22 +49,11 @@ fn hash(summary: &[u8]) -> Digest {
     Digest(Sha256::new().chain_update(SUMMARY_DOMAIN).chain_update(summary).finalize().into())
 }
 
-/// The keys that an envelope's signatures name.
-pub(crate) fn signing_keys(envelope: &[u8]) -> Vec<PublicKey> {
-    let Ok(envelope) = Envelope::parse(envelope) else { return Vec::new() };
-    envelope.key_ids().map(|id| id.key).collect()
-}
-
-/// The admin whom a change is about, and the keys that it adds.
-fn subject(action: &Action) -> Option<(&Name, Vec<PublicKey>)> {
-    match action {
-        Action::AdminAdd { admin, keys, .. } => Some((admin, keys.iter().map(|new| new.key).collect())),
-        Action::KeyAdd { admin, key } => Some((admin, vec![key.key])),
-        Action::AdminRemove { admin, .. }
-        | Action::AdminRole { admin, .. }
-        | Action::KeyRevoke { admin, .. } => Some((admin, Vec::new())),
-        _ => None,
-    }
+/// A hash of the present publishers and provider. Their changes stay whole, so a verifier derives them.
+fn settings_digest(own: &Members) -> Digest {
+    let settings = (&own.publishers, own.sso.as_deref().map(|sso| &sso.provider));
+    // Serializing into memory fails for no type of the model.
+    Digest(Sha256::digest(wire::plain(COMPACT_LEVEL, &settings, Vec::new()).unwrap_or_default()).into())
 }
 
 /// Replaces the entries at these positions by placeholders, which share the summary among them.
@@ -98,11 +80,13 @@ impl TrustState {
         let summary = Summary {
             permanent,
             droppable,
+            settings: settings_digest(own),
             admins: own.admins.clone(),
             gone: own.gone.clone(),
             own_keys: own.own_keys.clone(),
             former: own.former.clone(),
             sso_revoked: own.sso_revoked.clone(),
+            sso_since: sso.map_or(Millis(0), |sso| sso.since),
             sso_updates: sso.map(|sso| sso.updates.clone()).unwrap_or_default(),
             sso_keys: sso.filter(|_| rotations(&self.head) == 0).map(|sso| sso.keys.clone()),
         };
@@ -146,6 +130,7 @@ impl TrustState {
         };
         let fits = |summary: &Summary| {
             (summary.permanent, summary.droppable) == digests
+                && summary.settings == settings_digest(&own)
                 && summary.admins.iter().all(is_derived)
                 && summary.sso_keys.is_some() == (own.sso.is_some() && rotations(&self.head) == 0)
         };
@@ -156,7 +141,7 @@ impl TrustState {
         (own.admins, own.gone, own.own_keys) = (summary.admins, summary.gone, summary.own_keys);
         (own.former, own.sso_revoked) = (summary.former, summary.sso_revoked);
         if let Some(sso) = own.sso.as_deref_mut() {
-            sso.updates = summary.sso_updates;
+            (sso.since, sso.updates) = (summary.sso_since, summary.sso_updates);
             sso.keys = summary.sso_keys.unwrap_or_else(|| std::mem::take(&mut sso.keys));
         }
         Ok(own)
@@ -185,103 +170,6 @@ impl TrustState {
 
     fn replayed(&self, log: &[TrustEntry]) -> Option<Self> {
         replay_log(&Charter::verify(&self.charter).ok()?, log).ok()
-    }
-
-    /// The positions of the changes that can be dropped, or that were.
-    fn droppable(&self, in_use: &InUse) -> BTreeSet<usize> {
-        let actions =
-            BTreeMap::from_iter(self.changes().filter_map(|(at, entry)| Some((at, entry.action()?))));
-        let mut keys = in_use.keys.clone();
-        // Whether such a key counts for the fleet depends on what the site did with it.
-        keys.extend(self.fleet().into_iter().flat_map(|fleet| fleet.keys.keys()));
-        let mut dropped = self.droppable_people(&actions, &mut keys);
-        dropped.extend(self.droppable_key_sets(&actions, &in_use.logins));
-        dropped.extend(self.changes().filter(|(_, entry)| entry.is_dropped_change()).map(|(at, _)| at));
-        for (at, action) in &actions {
-            let is_unused = match action {
-                Action::SsoRevoke { compromised, .. } => !compromised.iter().any(|key| keys.contains(key)),
-                other => matches!(other, Action::TrustCompact { .. }),
-            };
-            dropped.extend(is_unused.then_some(*at));
-        }
-        dropped
-    }
-
-    /// Removed admins and revoked keys, unless they were an owner's or signed something that stays. Their keys join `keys` then.
-    fn droppable_people(
-        &self,
-        actions: &BTreeMap<usize, Action>,
-        keys: &mut BTreeSet<PublicKey>,
-    ) -> BTreeSet<usize> {
-        let owners = self.owners_ever(actions);
-        // Changes that stay or go together, each group with the keys whose use keeps it.
-        let mut admins = BTreeMap::<&Name, (Vec<usize>, Vec<PublicKey>)>::new();
-        let (mut added, mut pairs) = (BTreeMap::new(), Vec::new());
-        for (&at, action) in actions {
-            let Some((name, new)) = subject(action).filter(|(name, _)| !owners.contains(*name)) else {
-                continue;
-            };
-            let admin = admins.entry(name).or_default();
-            admin.0.push(at);
-            admin.1.extend(new);
-            match action {
-                Action::KeyAdd { key, .. } => {
-                    added.insert((name, key.key), at);
-                }
-                Action::KeyRevoke { key, .. } => {
-                    pairs.extend(added.remove(&(name, *key)).map(|add| (vec![add, at], vec![*key])));
-                }
-                Action::AdminRemove { .. } => added.retain(|(of, _), _| *of != name),
-                _ => {}
-            }
-        }
-        let removed = admins.iter().filter(|(name, _)| !self.admins().contains_key(**name));
-        let groups = Vec::from_iter(pairs.iter().chain(removed.map(|(_, group)| group)));
-        let mut unread = BTreeSet::from_iter(admins.values().flat_map(|(all, _)| all.iter().copied()));
-        loop {
-            let unused = groups.iter().filter(|(_, used)| !used.iter().any(|key| keys.contains(key)));
-            let dropped = BTreeSet::from_iter(unused.flat_map(|(all, _)| all.iter().copied()));
-            // Admins sign changes of their own keys, so a change that stays can keep further keys.
-            let staying = Vec::from_iter(unread.difference(&dropped).copied());
-            if staying.is_empty() {
-                return dropped;
-            }
-            keys.extend(staying.iter().flat_map(|at| signing_keys(&self.log[*at].envelope)));
-            unread.retain(|at| dropped.contains(at));
-        }
-    }
-
-    /// The names of all who are or were owners.
-    fn owners_ever(&self, actions: &BTreeMap<usize, Action>) -> BTreeSet<Name> {
-        let charter = Charter::verify(&self.charter).ok();
-        let founders = charter.into_iter().flat_map(|charter| charter.body().founders.clone());
-        let others = self.changes().filter(|(at, _)| !actions.contains_key(at));
-        let recoveries =
-            others.filter_map(|(_, entry)| TrustRecover::read(&Envelope::parse(&entry.envelope).ok()?).ok());
-        let named = founders.chain(recoveries.flat_map(|recovery| recovery.owners)).map(|owner| owner.admin);
-        let appointed = actions.values().filter_map(|action| match action {
-            Action::AdminAdd { admin, role: Role::Owner, .. }
-            | Action::AdminRole { admin, role: Role::Owner } => Some(admin.clone()),
-            _ => None,
-        });
-        named.chain(appointed).collect()
-    }
-
-    /// Each `sso.keys` that a later one replaced before a login signed an order in force, or an `sso.set` took its keys over.
-    fn droppable_key_sets(&self, actions: &BTreeMap<usize, Action>, logins: &BTreeSet<u64>) -> Vec<usize> {
-        let (mut dropped, mut last) = (Vec::new(), None::<usize>);
-        for (&at, action) in actions {
-            match action {
-                Action::SsoKeys { .. } => {
-                    let is_unused =
-                        |old: &usize| logins.range(self.log[*old].index..self.log[at].index).next().is_none();
-                    dropped.extend(last.replace(at).filter(is_unused));
-                }
-                Action::SsoSet { .. } => last = None,
-                _ => {}
-            }
-        }
-        dropped
     }
 
     /// This state with the entries that the orders of a backup rest on, if they were dropped since. `end` is the index of the

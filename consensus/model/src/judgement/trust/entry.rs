@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::people::short::{self, ShortEntry};
 use super::state::Members;
-use crate::basics::ids::{Digest, Millis, Name};
+use crate::basics::ids::{Digest, Millis, Name, PublicKey};
 use crate::basics::json;
 use crate::orders::action::{Action, NewKey};
 use crate::orders::intent::Intent;
@@ -25,6 +25,10 @@ const KEPT: usize = 24;
 const ROTATIONS: &str = "dropped rotations ";
 // Wording is fixed: placeholders are stored.
 const CHANGE: &str = "dropped change ";
+/// The subject of the changes that set or remove the identity provider.
+pub(super) const SIGN_ON: &str = "sign-on";
+/// The subject of `sso.keys`.
+pub(super) const PROVIDER_KEYS: &str = "provider";
 
 /// One applied action on trust, or a placeholder for dropped ones.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,7 +134,9 @@ impl TrustEntry {
                 format!("key:{admin}:{key}")
             }
             Action::SsoRevoke { person, .. } => format!("logins:{person}"),
-            Action::SsoKeys { .. } => "provider".to_owned(),
+            Action::SsoKeys { .. } => PROVIDER_KEYS.to_owned(),
+            Action::SsoSet { .. } | Action::SsoRemove { .. } => SIGN_ON.to_owned(),
+            Action::PublisherAdd { key, .. } | Action::PublisherRemove { key } => format!("publisher:{key}"),
             Action::TrustCompact { .. } => "compaction".to_owned(),
             _ => return None,
         })
@@ -148,7 +154,11 @@ impl TrustEntry {
                 }
             }
             (Some("logins"), Some(person), _) => members.sso_revoke(&person, &[], self.log_time),
-            (Some("provider"), ..) => members.forget_sso_keys(),
+            (Some(PROVIDER_KEYS), ..) => members.forget_sso_keys(),
+            (Some(SIGN_ON), ..) => members.sso = None,
+            (Some("publisher"), ..) => {
+                members.publishers.retain(|key, _| subject != format!("publisher:{key}"));
+            }
             _ => {}
         }
     }
@@ -166,6 +176,12 @@ impl TrustEntry {
             self.envelope.strip_prefix(CHANGE.as_bytes()).and_then(|rest| rest.rsplit(|c| *c == b' ').next());
         last.and_then(|text| STANDARD.decode(text).ok()).unwrap_or_default()
     }
+}
+
+/// The keys that an envelope's signatures name.
+pub(crate) fn signing_keys(envelope: &[u8]) -> Vec<PublicKey> {
+    let Ok(envelope) = Envelope::parse(envelope) else { return Vec::new() };
+    envelope.key_ids().map(|id| id.key).collect()
 }
 
 fn intent_in(envelope: &Envelope) -> Option<Intent> {

@@ -132,9 +132,10 @@ impl TrustState {
         Some(trust)
     }
 
-    /// A hash of all that decides who may sign for the owners. A compaction changes it at no head.
+    /// A hash of the owners' keys, and of all changes with their subjects. An honest compaction changes it at no head.
     pub fn owners_digest(&self) -> Digest {
-        let mut hash = Sha256::new().chain_update(self.change_digests().0.0);
+        let (permanent, droppable) = self.change_digests();
+        let mut hash = Sha256::new().chain_update(permanent.0).chain_update(droppable.0);
         for (name, owner) in self.admins().iter().filter(|(_, admin)| admin.role == Role::Owner) {
             for (key, held) in &owner.keys {
                 hash.update(key.0);

@@ -17,6 +17,8 @@
 //! | `room.rs` | how much the log holds |
 //! | `rotation.rs` | new keys of the provider, and how old ones are dropped |
 //! | `compaction.rs` | how owners drop old changes |
+//! | `droppable.rs` | which changes they drop |
+//! | `outdated.rs` | those of them that wait for a year |
 //! | `shortening.rs` | how a fleet's owners have its old changes of people shortened |
 //! | `history.rs` | the trust of earlier times, and whether one log continues another |
 //! | `former_publishers.rs` | the publishers that are no longer trusted |
@@ -29,11 +31,13 @@ mod apart;
 mod authority;
 mod change;
 mod compaction;
+mod droppable;
 mod entry;
 mod former_publishers;
 mod history;
 mod log;
 mod membership;
+mod outdated;
 mod people;
 mod portal;
 mod recovery;
@@ -47,7 +51,8 @@ mod state;
 pub use crate::orders::action::{ACTIONS, ActionClass, KeyRule, KeyUse, required, required_by_name};
 pub use authority::{Authority, Shortfall, Signatory, authority, takes_many};
 pub(crate) use authority::{counts, is_own};
-pub(crate) use compaction::{InUse, signing_keys};
+pub(crate) use droppable::InUse;
+pub(crate) use entry::signing_keys;
 pub use entry::{TrustEntry, has_head, next_trust_head, reaches};
 pub use history::Past;
 pub(crate) use log::replay_log_with;

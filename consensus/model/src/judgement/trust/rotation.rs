@@ -80,12 +80,13 @@ impl TrustState {
         let mut dropped = BTreeSet::new();
         for &at in &kept[..kept.len().saturating_sub(SSO_KEY_UPDATES)] {
             let next = (at + 1..self.log.len()).find(|next| self.is_rotation(*next)).unwrap_or(at + 1);
-            // These two orders take the present keys over.
-            let uses_keys = |entry: &TrustEntry| {
-                matches!(entry.action(), Some(Action::SsoSet { .. } | Action::TrustCompact { .. }))
+            let uses_keys = |at: usize| match self.log[at].action() {
+                // To revert it, a review needs the keys that it replaced.
+                Some(Action::SsoSet { .. }) => !self.is_old(at),
+                other => matches!(other, Some(Action::TrustCompact { .. })),
             };
             let is_cited = logins.range(self.log[at].index..self.log[next].index).next().is_some();
-            if !is_cited && !self.log[at + 1..next].iter().any(uses_keys) {
+            if !is_cited && !(at + 1..next).any(uses_keys) {
                 dropped.insert(at);
             }
         }

@@ -23,7 +23,7 @@ pub struct Sso {
     /// Its signing keys. Empty until the machines have fetched them for the first time.
     pub keys: Vec<SsoKey>,
     /// Since when the site has trusted this issuer without a break, by log time.
-    since: Millis,
+    pub(super) since: Millis,
     /// When machines replaced the keys, within a day before they last did.
     pub(super) updates: Vec<Millis>,
 }

@@ -18,7 +18,7 @@ fn person(round: u8) -> (String, u8) {
 }
 
 /// A copy of the site, after a backup was restored over it.
-fn restored(site: &Site, backup: &SiteState) -> Site {
+pub(super) fn restored(site: &Site, backup: &SiteState) -> Site {
     let mut next = site.clone();
     next.state = SiteState::over_backup(backup, Some(&site.state)).unwrap();
     let (node, host) = (node(FIRST), authorized(FIRST).host);

@@ -5,6 +5,7 @@ mod dropping;
 mod golden;
 mod keys;
 mod people;
+mod settings;
 mod tokens;
 
 use qb_model::action::{Action, Role, SsoFlow, SsoGroup, SsoKey, SsoProvider};
