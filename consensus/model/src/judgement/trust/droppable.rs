@@ -44,7 +44,7 @@ impl TrustState {
         let mut keys = BTreeSet::from_iter(in_use.keys.iter().chain(of_fleet).copied());
         let owners = self.owners_ever(&actions);
         let mut dropped = self.droppable_people(&actions, &owners, &mut keys);
-        dropped.extend(Outdated::new(self, &actions, &owners).positions(&keys, &in_use.logins));
+        dropped.extend(Outdated::new(self, &actions, &owners).positions(&in_use.logins));
         dropped.extend(self.droppable_key_sets(&actions, &in_use.logins));
         dropped.extend(self.changes().filter(|(_, entry)| entry.is_dropped_change()).map(|(at, _)| at));
         for (at, action) in &actions {

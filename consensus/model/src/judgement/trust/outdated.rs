@@ -32,8 +32,6 @@ pub(super) struct Outdated<'a> {
     actions: &'a Actions,
     /// All who are or were owners.
     owners: &'a BTreeSet<Name>,
-    /// The position of the last whole change that each key has signed.
-    last_signed: BTreeMap<PublicKey, usize>,
     /// The changes that stay so that each owner's key keeps a signature in the log. By it, a relay tells the keys of a site's
     /// admins, also removed ones, from those that the site merely lists.
     evidence: BTreeSet<usize>,
@@ -44,10 +42,9 @@ impl<'a> Outdated<'a> {
         let charter = Charter::verify(&trust.charter).ok();
         let founders = charter.iter().flat_map(|charter| &charter.body().founders);
         let mut proved = BTreeSet::from_iter(founders.flat_map(|founder| &founder.keys).map(|new| new.key));
-        let (mut last_signed, mut first_signed) = (BTreeMap::new(), BTreeMap::new());
+        let mut first_signed = BTreeMap::new();
         for (&at, action) in actions {
             let signers = signing_keys(&trust.log[at].envelope);
-            last_signed.extend(signers.iter().map(|key| (*key, at)));
             match action {
                 Action::KeyRevoke { admin, .. } if !owners.contains(admin) => {}
                 Action::KeyRevoke { .. }
@@ -67,30 +64,44 @@ impl<'a> Outdated<'a> {
         }
         let evidence =
             first_signed.iter().filter(|(key, _)| !proved.contains(*key)).map(|(_, at)| *at).collect();
-        Self { trust, actions, owners, last_signed, evidence }
+        Self { trust, actions, owners, evidence }
     }
 
-    /// Their positions. `keys` and `logins` are those that orders in force, or the site's fleet, rest on.
-    pub(super) fn positions(&self, keys: &BTreeSet<PublicKey>, logins: &BTreeSet<u64>) -> BTreeSet<usize> {
+    /// The position from which the site was in no fleet but its present one, if any.
+    fn after_former_fleets(&self) -> usize {
+        let is_join = |(_, action): &(&usize, &Action)| matches!(action, Action::FleetJoin { .. });
+        let mut joins = self.actions.iter().filter(is_join).map(|(at, _)| *at);
+        let Some(last) = joins.next_back() else { return 0 };
+        if self.trust.fleet().is_some() {
+            return if joins.next().is_some() { last } else { 0 };
+        }
+        let leave = self.actions.range(last..).find(|(_, it)| matches!(it, Action::FleetLeave { .. }));
+        leave.map_or(usize::MAX, |(at, _)| *at)
+    }
+
+    /// Their positions. `logins` has the audit indexes of the orders in force that logins signed.
+    pub(super) fn positions(&self, logins: &BTreeSet<u64>) -> BTreeSet<usize> {
         let (mut dropped, mut publishers) = (BTreeSet::new(), BTreeMap::new());
+        // Whether a key counts for a fleet depends on what the site did with it. The keys of former fleets are not known.
+        let (first, fleet) = (self.after_former_fleets(), self.trust.fleet());
+        let is_own =
+            |key: &PublicKey, at: usize| at >= first && fleet.is_none_or(|it| !it.keys.contains_key(key));
         for (&at, action) in self.actions {
             let may_go = self.trust.is_old(at) && !self.evidence.contains(&at);
             match action {
                 Action::PublisherAdd { key, .. } => drop(publishers.insert(key, at)),
                 // Bundles are always checked against the present publishers.
-                Action::PublisherRemove { key } if may_go && !keys.contains(key) => {
+                Action::PublisherRemove { key } if may_go && is_own(key, at) => {
                     let added = publishers.remove(key);
-                    if added.is_none_or(|added| !self.evidence.contains(&added)) {
+                    if added.is_none_or(|added| !self.evidence.contains(&added) && is_own(key, added)) {
                         dropped.extend(added.into_iter().chain([at]));
                     }
                 }
-                // Its placeholder ends the key at the same place, but does not pass it on to a fleet's person who has it too.
+                // Its placeholder ends the key at the same place.
                 Action::KeyRevoke { admin, key, reason: RevokeReason::Retired }
                     if self.owners.contains(admin) =>
                 {
-                    let is_used =
-                        keys.contains(key) || self.last_signed.get(key).is_some_and(|last| *last > at);
-                    dropped.extend((may_go && !is_used).then_some(at));
+                    dropped.extend((may_go && is_own(key, at)).then_some(at));
                 }
                 Action::SsoRemove { .. } => dropped.extend(may_go.then_some(at)),
                 _ => {}

@@ -1,6 +1,7 @@
 //! After a year, a compaction also drops former publishers, settings of single sign-on and the revocations of owners' keys.
 
-use qb_model::action::{KeyClass, RevokeReason};
+use qb_model::action::{FleetHead, FleetLimits, KeyClass, RevokeReason};
+use qb_model::ids::Digest;
 use qb_model::limits::DAY_MS;
 use qb_model::trust::{TrustEntry, TrustState, replay_log, retrace};
 
@@ -207,15 +208,23 @@ fn a_thief_cannot_compact_the_removal_of_a_publisher_away() {
 }
 
 #[test]
-fn a_revocation_stays_if_its_key_signs_again() {
-    let mut site = site();
+fn a_revocation_stays_if_a_former_fleet_may_have_had_its_key() {
+    let (mut site, fleet) = (site(), Digest([9; 32]));
+    let (head, limits) = (FleetHead { seq: 0, digest: fleet }, FleetLimits::default());
+    let join = Action::FleetJoin { fleet, name: name("acme"), head, people: fleet, labels: vec![], limits };
+    site.must("olga", join, &[OLGA]);
     replace_owner_key(&mut site, OTTO, 180, RevokeReason::Retired);
-    replace_owner_key(&mut site, 180, OTTO, RevokeReason::Retired);
+    site.must("olga", Action::FleetLeave { fleet }, &[OLGA]);
+    site.must("otto", create("blue"), &[180]);
+    (180..182).for_each(|old| replace_owner_key(&mut site, old, old + 1, RevokeReason::Retired));
+    let dark = site.state.clone();
     wait_a_year(&mut site);
     tidy(&mut site);
     let revoked = whole(site.state.trust()).into_iter().filter_map(|action| match action {
         Action::KeyRevoke { key, .. } => Some(key),
         _ => None,
     });
-    assert_eq!(Vec::from_iter(revoked), [public(OTTO)]);
+    // The second is all that the present key has signed.
+    assert_eq!(Vec::from_iter(revoked), [OTTO, 181].map(public));
+    assert_accepted(&site, &dark);
 }
