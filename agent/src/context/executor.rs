@@ -3,7 +3,7 @@
 //! verify the signatures in a request before they act on it.
 
 use std::fs::File;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result};
 use qb_backup::Description;
@@ -27,7 +27,7 @@ use super::identity::Identity;
 /// Pause between two status requests to a separate executor while it does not answer or cannot work.
 const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 /// Pause between two status requests while it is healthy.
-const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The executor's state, as far as the agent knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,6 +39,8 @@ pub struct ExecutorStatus {
     pub waits: String,
     /// Version of a separate executor that answers; otherwise empty.
     pub version: String,
+    /// When a separate executor made its socket. It shows a restart that fell between two requests.
+    pub started: Option<SystemTime>,
 }
 
 /// A handle on the executor.
@@ -86,7 +88,8 @@ impl Executor {
             let seal_key = Some(exec.seal_key());
             (Kind::InProcess(exec), seal_key, String::new())
         };
-        let (status, _) = watch::channel(ExecutorStatus { seal_key, waits, version: String::new() });
+        let (status, _) =
+            watch::channel(ExecutorStatus { seal_key, waits, version: String::new(), started: None });
         Ok(Self { kind, status, site, node, cancel })
     }
 
@@ -129,11 +132,15 @@ impl Executor {
                     Ok(_) => about.waits,
                     Err(why) => why,
                 };
-                ExecutorStatus { seal_key: Some(about.seal_key), waits, version: about.version }
+                let started = std::fs::metadata(remote.socket()).and_then(|it| it.modified()).ok();
+                ExecutorStatus { seal_key: Some(about.seal_key), waits, version: about.version, started }
             }
-            Err(error) => {
-                ExecutorStatus { seal_key: self.seal_key(), waits: error.to_string(), version: String::new() }
-            }
+            Err(error) => ExecutorStatus {
+                seal_key: self.seal_key(),
+                waits: error.to_string(),
+                version: String::new(),
+                started: None,
+            },
         };
         let pause = if current.waits.is_empty() { CHECK_INTERVAL } else { RETRY_INTERVAL };
         self.status.send_if_modified(|status| {

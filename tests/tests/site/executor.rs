@@ -120,6 +120,16 @@ fn late(site: &mut Site) -> Result<()> {
         let pool = site.nodes()?.iter().filter(|n| n.state == "pool" && n.waiting_on.is_none()).count();
         ensure!(pool == 5, "{pool}");
         Ok(())
+    })?;
+    // An executor that restarts has lost the list of members, so the agent must notice that between two of its requests, too.
+    let agent = site.agent("node-2")?;
+    let starts = |log: String| log.matches("the executor answers and is ready").count();
+    let before = starts(agent.tail(usize::MAX));
+    agent.kill_executor();
+    agent.start_executor()?;
+    eventually(SOON, "the agent notices the restart", || {
+        ensure!(starts(agent.tail(usize::MAX)) > before, "it has not");
+        Ok(())
     })
 }
 
