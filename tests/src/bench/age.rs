@@ -133,7 +133,9 @@ fn site(age: &Age, binaries: &Binaries, dir: &Path, rounds: u8, samples: &mut Sa
                 &meter,
                 &[&format!("node label node-1 round={round} -y")],
             )?;
+            // This one waits until the voters have signed the order, so that the next downloads only once.
             let file = dir.join(format!("{round}.backup"));
+            qb.ok(&["site", "backup", &format!("{}.first", file.display()), "--no-passphrase"])?;
             samples.commands(
                 "backup",
                 &qb,
