@@ -213,7 +213,12 @@ fn run(given: CliOptions) -> Result<()> {
     qb_service::log("qb-agent", FILTER, &fields);
     prepared.log();
     qb_service::release_memory_at_rest();
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    // Blocking work comes every 10 to 15 s. With tokio's default of 10 s, each would start a thread.
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .thread_keep_alive(std::time::Duration::from_secs(20))
+        .enable_all()
+        .build()?;
     let ended = runtime.block_on(async {
         let mut term = signal(SignalKind::terminate())?;
         let stop = async move {

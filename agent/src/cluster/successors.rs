@@ -33,6 +33,8 @@ const SINCE: &str = "successors-since";
 const FILE_BYTES: u64 = 256 * 1024;
 /// How often a machine looks for successors that lack a secret.
 const INTERVAL: Duration = Duration::from_secs(2);
+/// The same on a machine that has no secret.
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a machine that is asked waits for its own state to show the order.
 const CATCH_UP: Duration = Duration::from_secs(2);
 /// Deadline for a successor to store a secret.
@@ -210,7 +212,8 @@ pub async fn run(node: Arc<Node>) {
     let folder = node.config.state.join(FOLDER);
     let (mut given, mut unneeded) = (BTreeSet::new(), BTreeMap::<String, Instant>::new());
     let (started, mut is_dated) = (node.site_now().0.to_string(), since(&node).is_some());
-    while node.cancel.run_until_cancelled(node.next_round(INTERVAL)).await.is_some() {
+    let mut pause = INTERVAL;
+    while node.cancel.run_until_cancelled(node.next_round(pause)).await.is_some() {
         if !is_dated && node.site().node(&node.id()).is_some() {
             let (file, started) = (node.config.state.join(SINCE), started.clone());
             let write = move || files::write_atomic(&file, started.as_bytes(), 0o600).is_ok();
@@ -222,6 +225,7 @@ pub async fn run(node: Arc<Node>) {
             it.is_sealed_to(&node.id()) && state.node(&node.id()).is_some()
                 || !stored.is_empty() && stored.contains(&it.id().to_string())
         });
+        pause = if is_dated && own.is_empty() && stored.is_empty() { IDLE_INTERVAL } else { INTERVAL };
         let mut due = Vec::new();
         for it in own.iter().filter(|it| !is_share(it.url)) {
             due.extend(state.successors(it.signed, None).into_iter().map(|to| (it, (it.id(), to))));

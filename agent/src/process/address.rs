@@ -17,6 +17,8 @@ const MISSES_ALLOWED: u32 = 3;
 /// Checks in a row without a connection to any member after which a better address is looked for: a minute.
 const ALONE_ALLOWED: u32 = 12;
 
+/// While the machine has the address and the executor has confirmed it, the executor is asked at one of so many checks.
+const CALM_CHECKS: u64 = 12;
 /// How long the executor may take to name its address.
 const EXECUTOR_DEADLINE: Duration = Duration::from_secs(2);
 
@@ -30,14 +32,17 @@ pub(super) async fn of_member(socket: Option<&Path>, configured: Option<IpAddr>)
 /// machine has then.
 pub async fn watch(node: &Node) -> String {
     let address = node.config.address;
-    let (mut missing, mut alone) = (0, 0_u32);
+    let (mut missing, mut alone, mut checks) = (0, 0_u32, 0_u64);
+    let mut is_confirmed = false;
     loop {
         node.next_round(CHECK_INTERVAL).await;
         missing = if host::has_address(address) { 0 } else { missing + 1 };
         let configured = (!node.config.address_is_chosen).then_some(address);
         let is_member = node.site().node(&node.id()).is_some_and(|own| own.phase.cluster().is_some());
-        let of_cluster =
-            of_member(node.config.exec_socket.as_deref().filter(|_| is_member), configured).await;
+        checks += 1;
+        let asks = is_member && (missing > 0 || !is_confirmed || checks.is_multiple_of(CALM_CHECKS));
+        let of_cluster = of_member(node.config.exec_socket.as_deref().filter(|_| asks), configured).await;
+        is_confirmed = if asks { of_cluster == Some(address) } else { is_confirmed && is_member };
         if let Some(new) = of_cluster.filter(|new| *new != address && configured.is_none()) {
             break format!(
                 "the cluster knows this machine by the address {new}: the agent restarts and uses it"

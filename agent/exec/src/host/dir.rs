@@ -340,7 +340,8 @@ fn open_regular(parent: &OwnedFd, name: &OsStr) -> io::Result<Option<File>> {
 }
 
 fn read_all(file: File, most: u64) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
+    // Most files then need one read, and one that finds the end.
+    let mut bytes = Vec::with_capacity(1_024);
     file.take(most.saturating_add(1)).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > most {
         return Err(io::Error::other(format!("larger than {most} bytes")));

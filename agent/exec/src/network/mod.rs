@@ -143,6 +143,7 @@ impl Exec {
     /// Updates one pod network in the background and retries until it succeeds. Members that are reported meanwhile
     /// are included.
     fn start_network_update(&self, cluster: Name) {
+        self.0.addresses_changed.notify_one();
         let inner = Arc::downgrade(&self.0);
         tokio::spawn(async move {
             loop {

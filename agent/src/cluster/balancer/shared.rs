@@ -18,7 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::connection::{Alarm, End, LastTraffic, Link, forward, reset};
 use super::health::{At, ConnectProbe, Health, Pace, Readiness, Verdict};
-use super::limits::{AWAKE, CONNECT_LIMIT, PROBE_LIMIT, RETRY_PAUSE};
+use super::limits::{AWAKE, CALM_READY_EVERY, CONNECT_LIMIT, PROBE_LIMIT, RETRY_PAUSE};
 use super::pool::Pool;
 use super::probe::{ReadinessClient, accepts_connections, trust_only};
 use super::servers::Backends;
@@ -265,7 +265,7 @@ impl Shared {
                 if let Some(answered) = accepts_connections(at).await {
                     shared.update(|pool| pool.record_probe(&at, ConnectProbe { began, answered }));
                 }
-                pause(begins, &mut pace, |pace| pace.connect).await;
+                pause(shared.began, begins, &mut pace, |pace| pace.connect).await;
             }
         }))
     }
@@ -284,7 +284,7 @@ impl Shared {
                 if let Some(answer) = client.request().await {
                     shared.update(|pool| pool.record_readiness(&at, answer, shared.now()));
                 }
-                pause(begins, &mut pace, |pace| pace.ready).await;
+                pause(shared.began, begins, &mut pace, |pace| pace.ready).await;
             }
         }))
     }
@@ -362,10 +362,18 @@ impl Shared {
     }
 }
 
-/// Waits until the next probe is due. The interval can change meanwhile.
-async fn pause(begins: Instant, pace: &mut watch::Receiver<Pace>, every: impl Fn(&Pace) -> Duration) {
+/// Waits until the next probe is due. The interval can change meanwhile. Calm probes of all servers fall on multiples of
+/// their interval since `origin`, so that they wake the process together.
+async fn pause(
+    origin: Instant,
+    begins: Instant,
+    pace: &mut watch::Receiver<Pace>,
+    every: impl Fn(&Pace) -> Duration,
+) {
     loop {
-        let due = begins + every(&pace.borrow_and_update());
+        let every = every(&pace.borrow_and_update());
+        let past = if every < CALM_READY_EVERY { 0 } else { (begins - origin).as_nanos() % every.as_nanos() };
+        let due = begins + every.saturating_sub(Duration::from_nanos_u128(past));
         tokio::select! {
             () = sleep_until(due) => return,
             // Without a sender the server left the list, and this task ends soon.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use qb_model::Digest;
+use qb_model::action::NodeRole;
 use qb_model::board::{ImagesAhead, Measure, NodeReport, POD_NETWORK, STORE, Unit, Upkeep, Work};
 use qb_model::limits::FEATURE_LEVEL;
 use tokio::sync::watch;
@@ -28,8 +29,8 @@ const FACTS_EVERY: Duration = Duration::from_secs(10);
 /// How often the machine's load is read. The kernel computes it no more often.
 const LOAD_EVERY: Duration = Duration::from_secs(5);
 
-/// How often services are read while all of them are well.
-const UNITS_EVERY: Duration = Duration::from_secs(5);
+/// How often services are read while all of them are well: on a control plane node, on whose health permits depend, and on others.
+const UNITS_EVERY: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(10));
 
 /// How long a report waits for other programs and disks of this machine before it uses the previous values. A
 /// busy executor or disk must not make the node look silent.
@@ -119,7 +120,9 @@ impl Collector {
         }
         let is_in_cluster = node.site().node(&node.id()).is_some_and(|own| own.phase.cluster().is_some());
         let well = self.units.is_empty() != is_in_cluster && self.units.iter().all(|unit| unit.well);
-        if self.units_query.is_running() || !well || self.units_at.elapsed() >= UNITS_EVERY {
+        let role = node.site().node(&node.id()).and_then(|own| own.phase.role());
+        let every = if role == Some(NodeRole::ControlPlane) { UNITS_EVERY.0 } else { UNITS_EVERY.1 };
+        if self.units_query.is_running() || !well || self.units_at.elapsed() >= every {
             self.units_at = Instant::now();
             let at = node.clone();
             let read = || tokio::spawn(async move { units(&at).await });

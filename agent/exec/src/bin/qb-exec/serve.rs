@@ -18,7 +18,7 @@ use crate::user::{User, UserName};
 /// Enrolment files. The administrator's has precedence over the package's.
 const ENROLMENTS: [&str; 2] = ["/etc/qb/site.enroll.json", "/usr/share/qb/site.enroll.json"];
 /// How often the status text is updated.
-const STATUS_EVERY: Duration = Duration::from_secs(5);
+const STATUS_EVERY: Duration = Duration::from_secs(10);
 /// How long a step may take to reach a safe point when the executor is stopped. The step continues when its order is
 /// given again.
 const GRACE: Duration = Duration::from_secs(20);
@@ -62,6 +62,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     // The seal key is in memory: no core dumps, and no debugger of the same user.
     rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
     service::release_memory_at_rest();
+    if let Err(error) = qb_exec::follow_addresses() {
+        tracing::warn!("cannot follow this machine's addresses, so they are listed for each check: {error}");
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     runtime.block_on(serve(options))
 }
@@ -201,7 +204,7 @@ async fn report_status(exec: &Exec) {
             shown = now;
         }
         service::alive();
-        tokio::time::sleep(every).await;
+        qb_exec::next_round(every).await;
     }
 }
 

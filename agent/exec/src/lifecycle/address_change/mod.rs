@@ -45,7 +45,7 @@ use crate::service::progress::StepError;
 use record::Record;
 
 const TASK: &str = "follow a change of address";
-/// How often the addresses are compared, and the shortest pause between two rounds.
+/// How often the addresses are compared during a change, and the shortest pause between two rounds.
 const TICK: Duration = Duration::from_secs(2);
 /// The longest pause between two rounds. At rest, the files are read this often: a restore can bring old ones back.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
@@ -69,6 +69,7 @@ struct Progress {
 /// Follows the addresses for as long as the executor runs.
 pub(crate) async fn run(ticker: Ticker) {
     let mut known = BTreeMap::<Name, Progress>::new();
+    let Some(changed) = ticker.exec().map(|exec| exec.0.addresses_changed.clone()) else { return };
     while let Some(exec) = ticker.next_tick(TICK).await {
         let mut before = std::mem::take(&mut known);
         for cluster in exec.clusters().unwrap_or_default() {
@@ -90,6 +91,11 @@ pub(crate) async fn run(ticker: Ticker) {
             known.insert(cluster, progress);
         }
         exec.0.problems().address_changes.retain(|cluster, _| known.contains_key(cluster));
+        drop(exec);
+        if known.values().all(|progress| progress.is_done) {
+            // A timeout is a reason to compare, too.
+            let _ = timeout(LONGEST_PAUSE, changed.notified()).await;
+        }
     }
 }
 

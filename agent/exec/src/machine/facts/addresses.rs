@@ -8,7 +8,7 @@ use std::path::Path;
 use qb_model::board::LinkAddress;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
 
-use super::read_text;
+use super::{interfaces, read_text};
 
 /// Destinations that show which address the machine uses towards the internet. These are addresses for documentation:
 /// nobody has them, and nothing is sent there.
@@ -61,7 +61,7 @@ pub fn addresses(seeds: &[SocketAddr]) -> Addresses {
 
 /// The addresses of the links that are up and lead to other machines.
 pub(crate) fn usable_addresses() -> Vec<LinkAddress> {
-    let links = if_addrs::get_if_addrs().unwrap_or_default();
+    let links = interfaces::list();
     // Some drivers do not report whether their link is up: those count as up.
     let down = |link: &if_addrs::Interface| link.oper_status == if_addrs::IfOperStatus::Down;
     links.into_iter().filter(|link| !down(link) && !is_inside(&link.name)).map(with_link).collect()
@@ -88,13 +88,13 @@ pub fn mtu(address: IpAddr) -> Option<u32> {
 
 /// The name of the link that has an address.
 pub(super) fn link_name(address: IpAddr) -> Option<String> {
-    let links = if_addrs::get_if_addrs().unwrap_or_default();
+    let links = interfaces::list();
     links.into_iter().find(|link| link.ip() == address).map(|link| link.name)
 }
 
 /// The link and prefix with which this machine has an address.
 pub(crate) fn link_address(address: IpAddr) -> Option<LinkAddress> {
-    if_addrs::get_if_addrs().ok()?.into_iter().find(|link| link.ip() == address).map(with_link)
+    interfaces::list().into_iter().find(|link| link.ip() == address).map(with_link)
 }
 
 fn with_link(link: if_addrs::Interface) -> LinkAddress {
@@ -107,7 +107,7 @@ fn with_link(link: if_addrs::Interface) -> LinkAddress {
 
 /// IPv4 addresses of this machine that other machines can reach.
 pub(super) fn reachable_v4() -> Vec<Ipv4Addr> {
-    let links = if_addrs::get_if_addrs().unwrap_or_default();
+    let links = interfaces::list();
     let v4 = links.iter().filter_map(|link| match link.ip() {
         IpAddr::V4(ip) if !ip.is_loopback() && !ip.is_link_local() => Some(ip),
         _ => None,

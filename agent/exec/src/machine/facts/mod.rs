@@ -7,6 +7,7 @@
 //! | `machine.rs` | which machine it is: digests of its id and its network cards |
 //! | `load.rs` | how loaded it is |
 //! | `addresses.rs` | its IP addresses and network links |
+//! | `interfaces.rs` | the kernel's list of them, which is kept until it changes |
 //! | `ports.rs` | which process listens on a port |
 //! | `kernel.rs` | modules, settings, options, control groups, swap, routes |
 //! | `unprivileged.rs` | for preflight: what any program may read |
@@ -16,6 +17,7 @@ pub(crate) mod addons;
 pub mod addresses;
 mod disk_latency;
 mod firewall;
+pub(crate) mod interfaces;
 pub(crate) mod kernel;
 mod load;
 pub mod machine;

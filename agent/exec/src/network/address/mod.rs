@@ -31,6 +31,7 @@ use crate::host::jobs::order::{HostJob, Lane, Work};
 use crate::host::jobs::runner::Task;
 use crate::host::supervisor::UnitHealth;
 use crate::machine::facts::addresses::{addresses, link_address, usable_addresses};
+use crate::machine::facts::interfaces;
 use crate::service::exec::control_loop::Ticker;
 use crate::service::exec::problems::GUARDING;
 use crate::service::exec::{Exec, Inner};
@@ -42,7 +43,9 @@ const FILE: &str = "own-address.json";
 const FILE_BYTES: u64 = 64 * 1024;
 /// Pause between two checks.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
-/// The same while the address is lost.
+/// While the machine has its address and the kernel reports no change, only one of so many checks is made.
+const CALM_CHECKS: u32 = 12;
+/// The pause while the address is lost.
 const LOST_CHECK_EVERY: Duration = Duration::from_secs(1);
 const TASK: &str = "follow this machine's address";
 
@@ -52,13 +55,23 @@ type Candidate = Option<(Ipv4Addr, Instant)>;
 /// Checks the address for as long as the executor runs.
 pub(crate) async fn run(ticker: Ticker) {
     let (mut pause, mut candidate) = (Duration::ZERO, None);
+    // The count of the kernel's changes when the address was last found, and the checks that were skipped since.
+    let (mut found_at, mut skipped) = (None, 0);
     while let Some(exec) = ticker.next_tick(pause).await {
+        let changes = interfaces::changes();
+        if found_at.is_some() && found_at == changes && skipped + 1 < CALM_CHECKS {
+            skipped += 1;
+            continue;
+        }
+        (found_at, skipped) = (None, 0);
         let mut trouble = None;
         let clusters = exec.clusters().unwrap_or_default();
         if let Some(cluster) = clusters.iter().find(|cluster| exec.is_kubernetes(cluster)) {
             let result = exec.check_address(cluster, &mut candidate, &mut trouble).await;
-            exec.0.record_result(cluster, TASK, &result);
+            found_at = changes.filter(|_| matches!(result, Ok(true)));
+            exec.0.record_result(cluster, TASK, &result.map(drop));
             if trouble.is_none() && exec.0.address.lock().trouble.is_some() {
+                exec.0.addresses_changed.notify_one();
                 // The last comparison of the host's settings failed only for lack of the address.
                 exec.0.record_result(cluster, GUARDING, &Ok(()));
             }
@@ -131,18 +144,19 @@ impl Inner {
 }
 
 impl Exec {
-    /// One round. `trouble` is set if the address is lost, also when this fails.
+    /// One round. Returns whether the machine has the address by which its cluster knows it. `trouble` is set if the address is
+    /// lost, also when this fails.
     async fn check_address(
         &self,
         cluster: &Name,
         candidate: &mut Candidate,
         trouble: &mut Option<UnitHealth>,
-    ) -> Result<(), StepError> {
+    ) -> Result<bool, StepError> {
         let before = candidate.take();
-        let Some((dir, members)) = self.0.pod_members(cluster) else { return Ok(()) };
+        let Some((dir, members)) = self.0.pod_members(cluster) else { return Ok(false) };
         let old = members.own.address;
         if let Some(own) = link_address(old.into()) {
-            return update_record(&dir, &own);
+            return update_record(&dir, &own).map(|()| true);
         }
         let (new, wait) = match self.new_address(cluster, &members, &read_record(&dir)?) {
             Ok(choice) => choice,
@@ -150,7 +164,7 @@ impl Exec {
                 let detail = format!("wrong: this machine has lost its address {old}, and {why}");
                 *trouble =
                     Some(UnitHealth { address: Some(fault), ..UnitHealth::unhealthy(HOST_ADDRESS, &detail) });
-                return Ok(());
+                return Ok(false);
             }
         };
         *trouble = Some(UnitHealth::unhealthy(ADDRESS_CHANGE, &format!("under way: from {old} to {new}")));
@@ -158,13 +172,13 @@ impl Exec {
             before.filter(|(address, _)| *address == new).map_or_else(Instant::now, |(_, since)| since);
         if since.elapsed() < wait {
             *candidate = Some((new, since));
-            return Ok(());
+            return Ok(false);
         }
         let job = HostJob::new(cluster.clone(), Work::OwnAddress(new));
         self.0.run_job(Task { lane: Lane::Peers, title: TASK, job, limit: TIME_LIMIT }).await?;
         tracing::info!(%cluster, "this member's address has changed from {old} to {new}");
         self.start_network_update(cluster.clone());
-        Ok(())
+        Ok(false)
     }
 
     /// [`decide`] with what the machine shows now.

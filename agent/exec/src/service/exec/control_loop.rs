@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use super::{Exec, Inner};
+use crate::host::clock::next_round;
 use crate::service::progress::StepError;
 
 /// One round of a control loop.
@@ -33,9 +34,9 @@ impl Ticker {
         self.0.upgrade().map(Exec)
     }
 
-    /// The same after a pause.
-    pub(crate) async fn next_tick(&self, pause: Duration) -> Option<Exec> {
-        tokio::time::sleep(pause).await;
+    /// The same at the [next round](next_round) of this period.
+    pub(crate) async fn next_tick(&self, period: Duration) -> Option<Exec> {
+        next_round(period).await;
         self.exec()
     }
 }

@@ -71,6 +71,8 @@ pub(crate) struct Inner {
     pub(crate) pending_updates: Mutex<super::pending_updates::PendingUpdates>,
     /// Wakes the task that carries out maintenance.
     pub(crate) maintenance_begun: Arc<tokio::sync::Notify>,
+    /// Wakes the task that brings Kubernetes to the members' addresses.
+    pub(crate) addresses_changed: Arc<tokio::sync::Notify>,
     /// Wakes the task that sets a control plane node's taints.
     pub(crate) order_done: Arc<tokio::sync::Notify>,
 }

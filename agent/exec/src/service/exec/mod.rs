@@ -118,6 +118,7 @@ impl Exec {
             watched,
             read_now,
             order_done: Arc::default(),
+            addresses_changed: Arc::default(),
             pod_networks,
             options_changed: Arc::default(),
             maintenance: Mutex::default(),

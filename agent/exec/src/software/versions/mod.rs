@@ -325,7 +325,7 @@ impl Versions {
             };
             tokio::select! {
                 () = self.0.wake.notified() => {}
-                () = tokio::time::sleep(pause) => {}
+                () = crate::host::clock::next_round(pause) => {}
                 () = stop.cancelled() => return,
             }
         }
